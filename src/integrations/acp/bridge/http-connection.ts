@@ -5,6 +5,7 @@
  * `connectionGraceMs` runs whenever the client does not read the connection's own stream.
  */
 
+import { printUnhandled } from '../../../util/print-unhandled.ts'
 import { type Cursor, parseCursor } from '../../../wire/last-event-id/index.ts'
 import { AGENT_GONE } from '../agent/client-request.ts'
 import { isRequest, isResponse, keyOf, type Message, sessionOf } from '../messages.ts'
@@ -19,6 +20,10 @@ import type { AcpStream, StreamChange } from './stream.ts'
 
 /** The event stream detects a stalled client itself. */
 const NO_STALL_TIMEOUT = 0
+
+const CURSOR_DROPPED =
+  'the cursor of an ACP client did not reach the bridge, so a disconnect can lose messages. ' +
+  'Make your proxy or route forward the Last-Event-ID header and the query string'
 
 export const alreadyInitialized = () => textResponse(400, 'Already initialized')
 const sessionExpired = () => textResponse(409, SESSION_EXPIRED)
@@ -119,6 +124,8 @@ export class HttpConnection extends Connection {
     // A cross-origin page sends it in the query, since the header would need a preflight.
     const lastEventId =
       request.headers.get('last-event-id') || new URL(request.url).searchParams.get('lastEventId')
+    // Such a client sends a cursor with every GET, even its first.
+    if (this.reopens && !lastEventId) printUnhandled(CURSOR_DROPPED)
     const cursor = parseCursor(lastEventId, (value) => {
       hasInvalidCursor = true
       this.context.report({ type: 'invalid_last_event_id', ...this.idsOf(sessionId), value })
