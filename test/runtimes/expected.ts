@@ -71,7 +71,7 @@ export const SCENARIO = {
   },
   response: {
     status: 200,
-    headers: ['text/event-stream', 'no-store, no-transform', 'no', null, null],
+    headers: ['text/event-stream', 'private, no-store, no-transform', 'no', null, null],
     body: RESUMED_AT_3,
     head: 0,
     caughtUp: 204,

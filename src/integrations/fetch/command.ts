@@ -10,10 +10,11 @@ export interface Command {
   readonly token: string | undefined
   /** The first byte that the client asks for, from `Range`. */
   readonly offset: number | undefined
+  readonly isPost?: boolean
 }
 
 /** Undefined if `Resumable-Run` is malformed: a damaged resume must not be taken for a start. */
-export function parseCommand(headers: Headers): Command | undefined {
+export function parseCommand({ headers, method }: Request): Command | undefined {
   const header = headers.get(RUN_HEADER)
   const fields = /^(start|resume|stop) ([\da-f]{16,64})(?: (\w{1,128})?)?$/.exec(header ?? '')
   if (header && !fields) return undefined
@@ -23,5 +24,6 @@ export function parseCommand(headers: Headers): Command | undefined {
     mark: fields?.[2],
     token: fields?.[3],
     offset: range === undefined ? undefined : Number(range),
+    isPost: method === 'POST',
   }
 }

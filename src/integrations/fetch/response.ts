@@ -2,6 +2,7 @@
 
 import { isGatewayStatus } from '../../client/http/refusal.ts'
 import { withSetback } from '../../server/stream/body-marks.ts'
+import { addVary, CACHE_CONTROL } from '../../server/stream/cache-headers.ts'
 import { streamOf } from '../../server/stream/chunk-source.ts'
 import { printIfOutage } from '../../server/stream/print-outage.ts'
 import { hasCode } from '../../util/errors.ts'
@@ -9,27 +10,17 @@ import type { Command } from './command.ts'
 import type { Run } from './run.ts'
 import { RunBody } from './run-body.ts'
 import type { Runs } from './runs.ts'
-import { type RequestErrorCode, RUN_HEADER, type RunErrorCode } from './wire.ts'
+import { type RequestErrorCode, RUN_HEADER, type RunErrorCode, STATUS_OF } from './wire.ts'
 
 const NULL_BODY = [204, 205]
 
-const STATUS_OF: Record<RunErrorCode | RequestErrorCode, number> = {
-  invalid_request: 400,
-  run_unknown: 404,
-  bytes_gone: 410,
-  run_failed: 410,
-  run_stopped: 410,
-  writer_lost: 410,
-  request_too_large: 413,
-  key_reused: 422,
-  unavailable: 503,
-}
+const SELECTING_HEADERS = ['Idempotency-Key', 'Resumable-Run', 'Range']
 
 /** The response of a run that has a head or has ended, from the requested offset. Only the starter gets its cookies. */
 export function runResponse(
   runs: Runs,
   run: Run,
-  { verb, mark, token, offset }: Command,
+  { verb, mark, token, offset, isPost }: Command,
   isStarter = false,
 ): Response {
   const from = (verb === 'resume' && offset) || 0
@@ -45,14 +36,15 @@ export function runResponse(
   if (isStarter) for (const cookie of run.cookies) headers.append('set-cookie', cookie)
   const hasBody = !NULL_BODY.includes(status)
   const runId = (hasBody && run.claim?.token) || 'none'
+  // No cache answers a POST, so the response that the app sees keeps the handler's own list.
+  keepAsItIs(headers, isPost && verb === 'start' ? [] : SELECTING_HEADERS)
   // A client that has asked for no end mark, or whose request has lost that on its way, would wait for one.
   if (mark) markOurs(headers, runId)
-  else keepAsItIs(headers)
   if (!hasBody) return new Response(null, { status, statusText, headers })
   if (mark) headers.set('content-type', signed(headers.get('content-type'), runId))
   const isPart = verb === 'resume' && offset !== undefined
   const body = streamOf(new RunBody(runs, run, from, mark, isPart))
-  // A client takes a 206 for a part. If a proxy dropped `Range`, the response is whole, even if the handler's own status is 206.
+  // A client takes any 206 for a part. If a proxy dropped `Range`, the response is whole, even if the handler's own status is 206.
   if (!isPart) return new Response(body, { status: token ? 200 : status, statusText, headers })
   headers.set('content-range', `bytes ${offset}-${Number.MAX_SAFE_INTEGER}/*`)
   return new Response(body, { status: 206, headers })
@@ -60,6 +52,7 @@ export function runResponse(
 
 export function errorResponse(code: RunErrorCode | RequestErrorCode, message?: string): Response {
   const headers = new Headers({ 'content-type': signed('application/json', code) })
+  keepAsItIs(headers)
   markOurs(headers, code)
   if (code === 'unavailable') headers.set('retry-after', '1')
   return new Response(JSON.stringify({ code, message }), { status: STATUS_OF[code], headers })
@@ -84,21 +77,22 @@ export function unavailableOrThrow(error: unknown): Response {
 /** The response to a stop, and to a request for a run by name if there is none. */
 export function noContent(): Response {
   const headers = new Headers()
+  keepAsItIs(headers)
   markOurs(headers, 'none')
   return new Response(null, { status: 204, headers })
 }
 
 /**
- * `no-transform` prevents compression, which would delay small chunks. `no-store` is needed because each response ends with the
- * end mark of its own request. nginx keeps a response back until it has some kilobytes, unless `x-accel-buffering` says otherwise.
+ * No cache may store a response, whatever its handler allows, because it ends with the end mark of its own request. nginx buffers a
+ * response until it has some kilobytes, unless `x-accel-buffering` says otherwise.
  */
-function keepAsItIs(headers: Headers): void {
-  headers.append('cache-control', 'no-store, no-transform')
+function keepAsItIs(headers: Headers, selectingHeaders = SELECTING_HEADERS): void {
+  headers.append('cache-control', CACHE_CONTROL)
+  addVary(headers, selectingHeaders)
   if (!headers.has('x-accel-buffering')) headers.set('x-accel-buffering', 'no')
 }
 
 function markOurs(headers: Headers, said: string): void {
-  keepAsItIs(headers)
   headers.set(RUN_HEADER, said)
   headers.append('access-control-expose-headers', RUN_HEADER)
 }

@@ -76,7 +76,7 @@ export function resumable<Rest extends unknown[], Req extends Request = Request>
 ): Resumable<Rest, Req> {
   const route = new ResumableRoute(handler, options)
   return Object.assign((request: Req, ...rest: Rest) => route.handle(request, rest), {
-    replay: (request: Req, name: string) => route.handleNamed(request, name, parseCommand(request.headers)),
+    replay: (request: Req, name: string) => route.handleNamed(request, name, parseCommand(request)),
     stop: (request: Req, name: string) => route.handleNamed(request, name, STOP_NEWEST),
     drain: (ms?: number) => route.drain(ms),
   })
@@ -103,7 +103,7 @@ class ResumableRoute<Req extends Request, Rest extends unknown[]> {
 
   async handle(request: Req, rest: Rest): Promise<Response> {
     if (!request.headers.get(KEY_HEADER)) return forwardable(await this.#handler(request, ...rest))
-    const command = parseCommand(request.headers)
+    const command = parseCommand(request)
     if (!command) return errorResponse('invalid_request', MALFORMED_COMMAND)
     const caller = await this.#callerOf(request, command)
     if (command.verb !== 'start' || command.token) return this.#followKey(caller).catch(unavailableOrThrow)

@@ -4,8 +4,9 @@
  * A request names its run in `Idempotency-Key`, and says in `Resumable-Run: <verb> <mark> [<run id>]` what it wants: `start`
  * the run or repeat its answer, `resume` it from the offset in `Range`, or `stop` it. The verb is needed because a proxy may
  * drop `Range`, and a resume must never start a run. After the last byte of the body, the server writes the end mark: a NUL
- * and the random digits that the request named. A 206 begins with the same mark, so that its head is sent at once. A body
- * that ends one byte short of the mark is a handover: the server has reached `maxDurationMs`, and expects a resume.
+ * and the random digits that the request named. A partial response begins with the same mark, so that its headers are sent at
+ * once, and so that a client recognizes it behind a route that turns the 206 into a 200. A body that ends one byte short of the
+ * mark is a handover: the server has reached `maxDurationMs`, and expects a resume.
  *
  * An answer says that it is ours in a header `Resumable-Run: <run id>`. Pages of another origin see that only if the server's
  * CORS settings allow it, so an answer with an end mark also says it where every page can read it and no gateway changes it:
@@ -39,6 +40,18 @@ export type RunErrorCode = 'run_unknown' | 'bytes_gone' | 'run_failed' | 'run_st
  * - `'unavailable'` (503): memory is full, or the shared log is unavailable. Retrying is safe.
  */
 export type RequestErrorCode = 'invalid_request' | 'request_too_large' | 'key_reused' | 'unavailable'
+
+export const STATUS_OF: Record<RunErrorCode | RequestErrorCode, number> = {
+  invalid_request: 400,
+  run_unknown: 404,
+  bytes_gone: 410,
+  run_failed: 410,
+  run_stopped: 410,
+  writer_lost: 410,
+  request_too_large: 413,
+  key_reused: 422,
+  unavailable: 503,
+}
 
 /** The bytes of an end mark. */
 export function endMark(digits: string): Uint8Array<ArrayBuffer> {

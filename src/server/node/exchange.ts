@@ -5,6 +5,7 @@ import type { Http2ServerRequest, Http2ServerResponse } from 'node:http2'
 import type { Server, Socket } from 'node:net'
 import { afterTurn } from '../../util/after-turn.ts'
 import { printUnhandled } from '../../util/print-unhandled.ts'
+import { mergeHeaderNames } from '../stream/cache-headers.ts'
 import { resetOnDestroy, responseOn, wasSentWithoutType } from './private-fields.ts'
 
 /** NGHTTP2_INTERNAL_ERROR */
@@ -167,8 +168,9 @@ export function writeHead(res: NodeResponse, status: number, headers: Headers): 
   if (cookies.length > 0)
     given['set-cookie'] = [response.getHeader('set-cookie') ?? [], cookies].flat() as string[]
   for (const name of MERGED_HEADERS) {
-    const earlier = given[name] && response.getHeader(name)
-    if (earlier) given[name] = [...new Set(`${earlier},${given[name]}`.match(/[^\s,]+/g))].join(', ')
+    // A test's mock of a response may have no `getHeader`.
+    const earlier = given[name] && response.getHeader?.(name)
+    if (earlier) given[name] = mergeHeaderNames(`${earlier}`, `${given[name]}`)
   }
   // Not `setHeader`: the response would keep each header, 400 bytes for a stream.
   response.writeHead(status, given)

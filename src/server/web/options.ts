@@ -11,6 +11,7 @@ import { plainOptions } from '../../util/instance-options.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import type { Cursor } from '../../wire/last-event-id/index.ts'
 import type { DurationLimits, EndReason } from '../stream/byte-pump.ts'
+import { addVary, CACHE_CONTROL } from '../stream/cache-headers.ts'
 import { checkMaxDuration } from '../stream/max-duration.ts'
 import { EVENT_NAME, messageBlock } from './messages.ts'
 import { isProjection, type SnapshotOption } from './snapshot-source.ts'
@@ -146,7 +147,8 @@ export interface SseStreamOptions<Events = AnyEvents>
    */
   closeTimeoutMs?: number | undefined
   /**
-   * Additional response headers. They replace the defaults for `Content-Type`, `Cache-Control` and `X-Accel-Buffering`.
+   * Additional response headers. They replace the defaults for `Content-Type`, `Cache-Control` and `X-Accel-Buffering`,
+   * and add to `Vary`. **Keep `private` in `Cache-Control`, or a CDN may serve the stream to other users.**
    * `Connection`, `Keep-Alive`, `Transfer-Encoding`, `Content-Encoding` and `Content-Length` throw a `TypeError`.
    */
   headers?: ResponseHeaders | undefined
@@ -407,10 +409,11 @@ const HEADERS_OF_THE_CONNECTION =
 
 const DEFAULT_HEADERS = {
   'content-type': 'text/event-stream',
-  // A service worker that stores a copy of a stream keeps reading it, and so keeps it open.
-  'cache-control': 'no-store, no-transform',
+  'cache-control': CACHE_CONTROL,
   'x-accel-buffering': 'no',
 }
+
+const SELECTING_HEADERS = ['Last-Event-ID', 'SSE-Poll', 'SSE-Ephemeral']
 
 function responseHeaders(given: ResponseHeaders = {}): Headers {
   const headers = new Headers()
@@ -428,5 +431,6 @@ function responseHeaders(given: ResponseHeaders = {}): Headers {
   for (const [name, value] of Object.entries(DEFAULT_HEADERS)) {
     if (!headers.has(name)) headers.set(name, value)
   }
+  addVary(headers, SELECTING_HEADERS)
   return headers
 }

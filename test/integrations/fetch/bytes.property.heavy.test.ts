@@ -19,6 +19,7 @@ const fates: fc.Arbitrary<RequestFate> = fc.record({
   endsCleanly: fc.boolean(),
   pieces: fc.oneof(fc.integer({ min: 1, max: 9 }), fc.constant(Infinity)),
   dropsRange: fc.boolean(),
+  dropsStatus: fc.boolean(),
   rewritesCaching: fc.boolean(),
   isOtherOrigin: fc.boolean(),
 })
@@ -39,14 +40,15 @@ test('a body arrives byte for byte through any cuts, and the handler runs once',
         return new Response(streamOf(written), { status })
       })
       // The first answer tells the client that the endpoint is ours.
-      const { fetch } = fetchWire(post, () => (warm ? (upcoming.shift() ?? {}) : {}))
+      const { fetch } = fetchWire(post, () => (fate = (warm && upcoming.shift()) || {}))
+      let fate: RequestFate = {}
       let warm = false
       const client = resumingFetch({ fetch })
       await (await client('http://host/answer', { method: 'POST', body: 'first' })).arrayBuffer()
       warm = true
 
       const response = await client('http://host/answer', { method: 'POST', body: 'second' })
-      expect(response.status).toBe(status)
+      expect(response.status).toBe(fate.dropsStatus ? 200 : status)
       const body = new Uint8Array(await response.arrayBuffer())
       expect(Buffer.from(body)).toEqual(Buffer.concat(written))
       expect(calls).toBe(2)

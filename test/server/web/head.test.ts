@@ -6,13 +6,14 @@ import { settle, until } from '../../support/until.ts'
 const WRITTEN_BY_NODE = ['date', 'connection', 'keep-alive', 'transfer-encoding']
 
 describe.each(surfaces)('the head of a stream ($name)', ({ open }) => {
-  it('has status 200 and exactly the three headers', async () => {
+  it('has status 200 and exactly the four headers', async () => {
     const stream = await open(makeBus())
     expect(stream.status).toBe(200)
     const own = [...stream.headers].filter(([name]) => !WRITTEN_BY_NODE.includes(name))
     expect(Object.fromEntries(own)).toEqual({
       'content-type': 'text/event-stream',
-      'cache-control': 'no-store, no-transform',
+      'cache-control': 'private, no-store, no-transform',
+      vary: 'Origin, Last-Event-ID, SSE-Poll, SSE-Ephemeral',
       'x-accel-buffering': 'no',
     })
   })
@@ -58,7 +59,7 @@ describe.each(surfaces)('the head of a stream ($name)', ({ open }) => {
     const stream = await open(bus, {}, { method: 'HEAD', headers: { 'Last-Event-ID': 'e1:0' } })
     expect(stream.status).toBe(200)
     expect(stream.headers.get('content-type')).toBe('text/event-stream')
-    expect(stream.headers.get('cache-control')).toBe('no-store, no-transform')
+    expect(stream.headers.get('cache-control')).toBe('private, no-store, no-transform')
     expect(stream.headers.get('x-accel-buffering')).toBe('no')
     await until(() => stream.ended, 'the end')
     await until(() => bus.subscriberCount === 0, 'no subscriber')

@@ -40,7 +40,7 @@ describe.each(ways)('an SSE transport ($name)', ({ open }) => {
     await heard(stream, (t) => t.items.length > 0)
     expect(stream.status).toBe(200)
     expect(stream.headers.get('content-type')).toBe('text/event-stream')
-    expect(stream.headers.get('cache-control')).toBe('no-store, no-transform')
+    expect(stream.headers.get('cache-control')).toBe('private, no-store, no-transform')
     expect(stream.headers.get('x-accel-buffering')).toBe('no')
     expect(stream.headers.get('x-a')).toBe('1')
     expect(stream.transcript.text).toBe('retry: 3000\n\n: heartbeat 8000\n\n')

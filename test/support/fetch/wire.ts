@@ -20,6 +20,8 @@ export interface RequestFate {
   readonly pieces?: number | undefined
   /** A proxy drops the `Range` of the request. */
   readonly dropsRange?: boolean | undefined
+  /** A forwarding route responds with 200, whatever the status was. */
+  readonly dropsStatus?: boolean | undefined
   /** A gateway rewrites the `Cache-Control` of the answer. */
   readonly rewritesCaching?: boolean | undefined
   /** The server is of another origin, and exposes no headers: a page sees only those that it always may. */
@@ -83,7 +85,7 @@ export function fetchWire(handler: Handler, nextFate: () => RequestFate = () => 
           if (!SAFELISTED.includes(name)) response.headers.delete(name)
         }
       }
-      return response
+      return fate.dropsStatus ? new Response(response.body, { headers: response.headers }) : response
     },
   }
 }

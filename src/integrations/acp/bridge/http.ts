@@ -1,12 +1,23 @@
 /* Reads the bodies of HTTP requests, and creates responses. */
 
+import { addVary, CACHE_CONTROL } from '../../../server/stream/cache-headers.ts'
 import { readText } from '../../../server/stream/read-text.ts'
 import { isTooDeep } from '../../../util/json-depth.ts'
 import { tooDeepResponse } from '../depth-limit.ts'
-import { JSON_TYPE } from '../wire.ts'
+import { CONNECTION_HEADER, JSON_TYPE, SESSION_HEADER } from '../wire.ts'
+
+/** All clients of a bridge use one URL, so only these tell their responses apart. */
+const SELECTING_HEADERS = ['Accept', 'Last-Event-ID', CONNECTION_HEADER, SESSION_HEADER]
+
+export function createResponse(status: number, body: BodyInit | undefined, given?: HeadersInit): Response {
+  const headers = new Headers(given)
+  headers.set('cache-control', CACHE_CONTROL)
+  addVary(headers, SELECTING_HEADERS)
+  return new Response(body, { status, headers })
+}
 
 export function textResponse(status: number, text: string, headers: Record<string, string> = {}): Response {
-  return new Response(text, { status, headers })
+  return createResponse(status, text, headers)
 }
 
 export function jsonResponse(status: number, value: unknown, headers: Record<string, string> = {}): Response {
@@ -15,7 +26,7 @@ export function jsonResponse(status: number, value: unknown, headers: Record<str
 
 /** The HTTP response to an accepted message. The agent's JSON-RPC response arrives on a stream. */
 export function accepted(): Response {
-  return new Response(null, { status: 202 })
+  return createResponse(202, undefined)
 }
 
 export function unavailable(reason: string): Response {

@@ -9,6 +9,7 @@ import { cursorText } from '../../../protocol/cursor.ts'
 import type { TransportStream } from '../../../server/stream/transport.ts'
 import { cursorBlock, openTransport, responseBody, webBytes } from '../../../server/web/internal.ts'
 import { streamError } from './errors.ts'
+import { createResponse } from './http.ts'
 import { REPLAY_COMPLETE } from './stream.ts'
 
 /**
@@ -61,6 +62,6 @@ export function openAcpTransport(
       },
       closed: transport.closed,
     },
-    response: new Response(responseBody(stream, request), { headers }),
+    response: createResponse(200, responseBody(stream, request), headers),
   }
 }

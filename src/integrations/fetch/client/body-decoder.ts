@@ -7,9 +7,12 @@ const TAIL_LENGTH = 16
 export class BodyDecoder {
   /** The number of bytes delivered. */
   offset = 0
+  /** The current connection began with the mark. */
+  hasOpeningMark = false
   readonly #mark: Uint8Array
   #bytesToSkip = 0
-  /** Bytes that may be the start of the end mark. */
+  #mayOpenWithMark = false
+  /** Bytes that may be the start of a mark. */
   #held: Uint8Array = new Uint8Array()
   /** The last bytes delivered, as Latin-1. */
   #tail = ''
@@ -22,9 +25,9 @@ export class BodyDecoder {
     return this.#held.length === this.#mark.length
   }
 
-  /** At the end of a connection: the server has ended it as planned. */
+  /** At the end of a connection: the server has ended it as planned, and not while it was repeating delivered bytes. */
   get isHandedOver(): boolean {
-    return this.#held.length === this.#mark.length - 1
+    return this.#bytesToSkip === 0 && this.#held.length === this.#mark.length - 1
   }
 
   /** The openai SDK cancels the body when it has read `[DONE]`. That is no request to stop. */
@@ -32,29 +35,52 @@ export class BodyDecoder {
     return /data: ?\[DONE\]\r?\n/.test(this.#tail)
   }
 
-  /** A 206 starts with the mark. Any other response repeats the body from its start, because a proxy dropped `Range`. */
-  onResumed(status: number): void {
+  /**
+   * A response that opens with the mark continues at the offset, whatever its status. So does a 206 without it, which a cache has
+   * sliced from the whole response. Any other repeats the body from its start, because a proxy dropped `Range`.
+   */
+  onResumed(status: number, hasSentRange: boolean): void {
     this.#held = new Uint8Array()
-    this.#bytesToSkip = status === 206 ? this.#mark.length : this.offset
+    this.#bytesToSkip = status === 206 ? 0 : this.offset
+    this.#mayOpenWithMark = hasSentRange
+    this.hasOpeningMark = false
   }
 
   /** Returns the bytes to deliver, possibly none. */
   decode(chunk: Uint8Array): Uint8Array {
-    const fresh = chunk.subarray(this.#bytesToSkip)
-    this.#bytesToSkip -= chunk.length - fresh.length
-    const bytes =
-      this.#held.length > 0 ? joinBytes([this.#held, fresh], this.#held.length + fresh.length) : fresh
-    const data = bytes.subarray(0, this.#markStartIn(bytes))
-    this.#held = new Uint8Array(bytes.subarray(data.length))
+    const bytes = this.#afterOpeningMark(
+      this.#held.length > 0 ? joinBytes([this.#held, chunk], this.#held.length + chunk.length) : chunk,
+    )
+    const end = this.#markStartIn(bytes)
+    const start = Math.min(this.#bytesToSkip, end)
+    const data = bytes.subarray(start, end)
+    this.#bytesToSkip -= start
+    this.#held = new Uint8Array(bytes.subarray(end))
     this.offset += data.length
     this.#tail = (this.#tail + String.fromCharCode(...data.subarray(-TAIL_LENGTH))).slice(-TAIL_LENGTH)
     return data
   }
 
+  /** An incomplete opening mark is returned, and then held back like an incomplete end mark. */
+  #afterOpeningMark(bytes: Uint8Array): Uint8Array {
+    if (!this.#mayOpenWithMark) return bytes
+    const { length } = this.#mark
+    const matches = this.#isPrefixOfMark(bytes.subarray(0, length))
+    if (matches && bytes.length < length) return bytes
+    this.#mayOpenWithMark = false
+    if (!matches) return bytes
+    this.hasOpeningMark = true
+    this.#bytesToSkip = 0
+    return bytes.subarray(length)
+  }
+
   /** Where a trailing prefix of the mark starts, or the length if there is none. The mark's only NUL is its first byte. */
   #markStartIn(bytes: Uint8Array): number {
     const start = bytes.lastIndexOf(0)
-    const isPrefix = start >= 0 && bytes.subarray(start).every((byte, index) => byte === this.#mark[index])
-    return isPrefix ? start : bytes.length
+    return start >= 0 && this.#isPrefixOfMark(bytes.subarray(start)) ? start : bytes.length
+  }
+
+  #isPrefixOfMark(bytes: Uint8Array): boolean {
+    return bytes.every((byte, index) => byte === this.#mark[index])
   }
 }

@@ -5,7 +5,7 @@ import { retryAfterMsOf } from '../../../client/http/refusal.ts'
 import type { FailedAttempt } from '../../../client/retry/retry-policy.ts'
 import type { ErrorCode } from '../../../util/error-code.ts'
 import { createError } from '../../../util/errors.ts'
-import { RUN_HEADER } from '../wire.ts'
+import { RUN_HEADER, STATUS_OF } from '../wire.ts'
 
 export const CONTENT_TYPE_TAG = /; resumable=(\w+)/
 
@@ -24,8 +24,12 @@ export interface Reply extends FailedAttempt {
 }
 
 export function replyOf(exchange: Exchange, response: Response): Reply {
-  const { headers, ok, status } = response
+  const { headers } = response
   const tag = headers.get(RUN_HEADER) || CONTENT_TYPE_TAG.exec(headers.get('content-type') ?? '')?.[1]
+  // A forwarding route may have replaced the status of a refusal with 200.
+  const lostStatus = response.ok ? Object.entries(STATUS_OF).find(([code]) => code === tag)?.[1] : undefined
+  const status = lostStatus ?? response.status
+  const ok = response.ok && !lostStatus
   const refusal = ok ? undefined : tag
   return {
     exchange,

@@ -20,7 +20,7 @@ interface Command {
   readonly signal?: AbortSignal
   /** Default: `connectTimeoutMs`. */
   readonly timeoutMs?: number
-  readonly offset?: number
+  readonly offset?: number | undefined
   /** Replaces both the key and the run id. */
   readonly otherRun?: string
 }
@@ -46,6 +46,8 @@ export class RunRequests {
   #init: RequestInit
   /** A POST was redirected, and `fetch` does not tell whether that made it a GET (303) or not (307). */
   #isMethodInDoubt = false
+  /** The `Content-Type` of the caller's request, or an empty string. */
+  readonly #bodyType: string
 
   constructor(input: Input, init: RequestInit | undefined, settings: Settings) {
     const request = requestIn(input)
@@ -57,6 +59,7 @@ export class RunRequests {
     this.#init = { ...plainOptions(init ?? {}, Request.prototype), method: this.method }
     if (init?.body) this.#init.body = snapshotOf(init.body)
     this.#headers = new Headers(init?.headers ?? request?.headers)
+    this.#bodyType = this.#headers.get('content-type') ?? (init?.body as Blob | undefined)?.type ?? ''
     // The server ignores an empty key, so a retry or a stop would reach the handler.
     this.hasUniqueKey = this.method === 'POST' && !this.#headers.get(KEY_HEADER)
     if (this.hasUniqueKey) this.#headers.set(KEY_HEADER, randomHex(16))
@@ -135,14 +138,25 @@ export class RunRequests {
     return reply
   }
 
+  /**
+   * The CSRF checks of SvelteKit and Hono take a POST without a `Content-Type` for a form, and refuse it unless its `Origin` matches.
+   * The type cannot always be sent: see `BODY_HEADERS`.
+   */
   async #sendAs(method: string, command: Command): Promise<Reply> {
+    const init = this.#initOf(method, command)
+    const reply = await this.#fetch(init, command)
+    if (command.verb === 'start' || reply.status !== 403 || reply.isOurs || !this.#bodyType) return reply
+    reply.exchange.cut()
+    return this.#fetch({ ...init, headers: { ...init.headers, 'content-type': this.#bodyType } }, command)
+  }
+
+  async #fetch(init: RequestInit, command: Command): Promise<Reply> {
     const { fetch, connectTimeoutMs } = this.#settings
     const exchange = new Exchange()
     const forgetSignal = onAbort(command.signal, () => exchange.cut())
     exchange.limitTo(command.timeoutMs ?? connectTimeoutMs, 'no response within connectTimeoutMs')
     try {
       throwIfAborted(command.signal)
-      const init = this.#initOf(method, command)
       return replyOf(
         exchange,
         await exchange.open(async (signal) => fetchFromPage(fetch, this.#input, { ...init, signal })),

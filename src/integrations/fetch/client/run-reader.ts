@@ -23,8 +23,8 @@ export class RunReader {
   readonly #signal: AbortSignal
   #exchange: Exchange
   #hasDelivered = false
-  /** Unset if a proxy has dropped the `Range`: the time spent on repeated bytes does not show that the connection works. */
-  #resumedAt: number | undefined
+  /** The status of the last resume, and when it arrived. */
+  #resumed = { status: 0, at: 0 }
   /** When the last read began. By the wall clock, since timers may stand still while a device sleeps. */
   #waitingSince = Date.now()
 
@@ -60,16 +60,25 @@ export class RunReader {
         return bytes
       } catch (error) {
         this.#exchange.cut()
-        await this.#resume({
-          error,
-          hasWorked:
-            this.#hasDelivered ||
-            this.decoder.isHandedOver ||
-            Date.now() - (this.#resumedAt ?? this.#waitingSince) > WORKING_MS,
-        })
+        await this.#resume({ error, hasWorked: this.#hasWorked() })
       }
     }
     return undefined
+  }
+
+  #hasWorked(): boolean {
+    if (this.#hasDelivered || this.decoder.isHandedOver) return true
+    // If a proxy has dropped `Range`, the time spent on repeated bytes does not show that the connection works.
+    const isPart = this.decoder.hasOpeningMark || this.#resumed.status === 206
+    return Date.now() - (isPart ? this.#resumed.at : this.#waitingSince) > WORKING_MS
+  }
+
+  /**
+   * Whether the last response, a 200 with only a mark, may have been an empty body from a proxy that drops `Range`. It may also have
+   * been a part that broke after its opening mark. A request without `Range` settles that.
+   */
+  #mayBeEmptyBody(): boolean {
+    return this.decoder.offset === 0 && this.decoder.hasOpeningMark && this.#resumed.status !== 206
   }
 
   async #resume(disconnect: FailedAttempt): Promise<void> {
@@ -78,9 +87,12 @@ export class RunReader {
     if (this.#exchange.hasTimedOut) schedule.isPathInDoubt = true
     let failure = disconnect
     while (await this.#retries.wait({ ...failure, isUrgent: true }, signal)) {
+      // Only once, and not after a connection that worked: some hosts send the headers of a silent run only with its opening mark.
+      const omitsRange = failure === disconnect && !disconnect.hasWorked && this.#mayBeEmptyBody()
+      const offset = omitsRange ? undefined : this.decoder.offset
       const reply = await sendProbed(
         this.#requests,
-        (signal) => this.#requests.send({ verb: 'resume', offset: this.decoder.offset, signal }),
+        (signal) => this.#requests.send({ verb: 'resume', offset, signal }),
         signal,
         () => schedule.isPathInDoubt,
       )
@@ -89,9 +101,9 @@ export class RunReader {
       if (reply.runId === this.#requests.runId && !signal.aborted) {
         this.#exchange = reply.exchange
         this.#hasDelivered = false
-        this.#resumedAt = reply.status === 206 ? Date.now() : undefined
+        this.#resumed = { status: reply.status, at: Date.now() }
         this.#retries.onConnected()
-        this.decoder.onResumed(reply.status)
+        this.decoder.onResumed(reply.status, !omitsRange)
         return
       }
       reply.exchange.cut()
