@@ -8,7 +8,7 @@ import { checkEndpoint } from 'resumable-bus/testing'
 
 const noTransform: MiddlewareHandler = async (context, next) => {
   await next() // streamSSE overwrites this header
-  context.header('cache-control', 'no-cache, no-transform')
+  context.header('cache-control', 'private, no-store, no-transform')
 }
 
 export const createApp = (bus: BusLike) =>

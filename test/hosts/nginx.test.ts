@@ -64,6 +64,18 @@ describe.skipIf(!hasNginx)('nginx', () => {
     return bodyOf(get({ host, port: await startNginx(port), path, rejectUnauthorized: false }))
   })
 
+  it('forbids caches to store its response to an outage', async () => {
+    const port = await startNginx(await freePort())
+    const [response] = await once(
+      get({ host: '127.0.0.1', port, path: '/events', rejectUnauthorized: false }),
+      'response',
+    )
+    expect([response.resume().statusCode, response.headers['cache-control']]).toEqual([
+      200,
+      'private, no-store',
+    ])
+  })
+
   it.each(['/', '/events'])(
     'does not complete the response of %s when the server disconnects',
     async (path) => {

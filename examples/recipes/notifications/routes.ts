@@ -16,7 +16,9 @@ export function inboxRoutes(inboxes: BusRegistry<EventBus<Events>>) {
     next()
   })
 
-  routes.get('/inbox/user', (req, res) => res.set('cache-control', 'no-store').json(userIdOf(req) ?? ''))
+  routes.get('/inbox/user', (req, res) =>
+    res.set('cache-control', 'private, no-store').json(userIdOf(req) ?? ''),
+  )
 
   routes.use(['/inbox/events', '/inbox/read'], (req, res, next) => {
     const user = userIdOf(req)

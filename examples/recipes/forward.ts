@@ -1,0 +1,36 @@
+// Manual: docs/production/deploying.md
+
+/*
+ * A route that forwards requests to the server that has the bus. It is a plain `fetch`, because by default, the proxy helpers of
+ * frameworks block a shutdown, and some turn an outage into a 500, after which `resumingFetch` does not repeat its first request.
+ *
+ * - `FORWARDED` leaves out cookies and the client's own `Authorization`. It includes `Origin` for the bridge's `allowedOrigins`.
+ * - `DROPPED` has the hop-by-hop headers, and the two that are wrong once `fetch` has decompressed the body.
+ * - `redirect: 'manual'` keeps the token from following a redirect. With `'error'`, Node 20 can ignore the abort.
+ * - Without the `TransformStream`, Node can cancel the body when it garbage collects the fetched response.
+ * - At shutdown, `Connection: close` keeps clients from retrying on the process that is exiting.
+ */
+
+const UPSTREAM = 'http://127.0.0.1:4000'
+const FORWARDED =
+  /^(accept|content-type|origin|range|last-event-id|idempotency-key|resumable-run|sse-.+|acp-.+)$/
+const DROPPED =
+  /^(connection|keep-alive|proxy-.+|te|trailer|transfer-encoding|upgrade|content-(encoding|length))$/
+
+export async function forward(request: Request, token: string, shutdown: AbortSignal) {
+  const { pathname, search } = new URL(request.url)
+  const headers = new Headers([...request.headers].filter(([name]) => FORWARDED.test(name)))
+  headers.set('authorization', `Bearer ${token}`)
+  const signal = AbortSignal.any([request.signal, shutdown])
+  const init = { method: request.method, headers, body: request.body, duplex: 'half', signal }
+  try {
+    const upstream = await fetch(UPSTREAM + pathname + search, { ...init, redirect: 'manual' })
+    return new Response(upstream.body?.pipeThrough(new TransformStream()), {
+      status: upstream.status,
+      headers: [...upstream.headers].filter(([name]) => !DROPPED.test(name)),
+    })
+  } catch (error) {
+    if (!signal.aborted) console.error(error)
+    return new Response(null, { status: 502, headers: shutdown.aborted ? { connection: 'close' } : {} })
+  }
+}
