@@ -28,4 +28,9 @@ export const createApp = (bus: BusLike) =>
     }),
   )
 
-await checkEndpoint((bus) => createApp(bus).fetch, { strict: true, backpressure: true }) // in your tests
+// In your tests:
+await checkEndpoint((bus) => createApp(bus).fetch, {
+  strict: true,
+  backpressure: true,
+  cursorParam: 'lastEventId',
+})

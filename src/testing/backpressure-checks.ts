@@ -4,7 +4,7 @@ import { wrongType } from '../util/check.ts'
 import { readOptions } from '../util/read-options.ts'
 import { BufferFiller, bytesOf, type FillEnd, MAX_EVENTS } from './buffer-filler.ts'
 import type { RunContext } from './endpoint-run.ts'
-import type { FixedCheck } from './strict-checks.ts'
+import type { FixedCheck } from './fixed-check.ts'
 import { Violation, type ViolationCode } from './violation.ts'
 
 const RULES = {

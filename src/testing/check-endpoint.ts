@@ -2,6 +2,7 @@ import { type Arbitrary, array, boolean, constant, pre, record } from 'fast-chec
 import type { EventBus } from '../core/bus.ts'
 import type { AnyEvents, EventMap, EventOf, PublishInput } from '../core/event.ts'
 import { check, wrongType } from '../util/check.ts'
+import { outOfRange } from '../util/errors.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { BackpressureChecks } from './backpressure-checks.ts'
 import { EndpointRun, type RunContext } from './endpoint-run.ts'
@@ -10,6 +11,7 @@ import type { RequestHandler } from './faulty-fetch.ts'
 import type { EndpointHandler } from './handlers.ts'
 import { checkExpectations, type StreamExpectations } from './invariants.ts'
 import { assertOnce, assertProperty, type CheckParameters, type Trial } from './property.ts'
+import { queryChecks } from './query-checks.ts'
 import { type BusScenario, boundaryScenarios, busScenarios, checkArbitrary } from './scenarios.ts'
 import { STRICT_CHECKS } from './strict-checks.ts'
 
@@ -29,9 +31,14 @@ export interface EndpointParameters<Events = AnyEvents, State = unknown>
   events?: Arbitrary<readonly PublishInput<Events>[]> | undefined
   /**
    * Adds the strict checks. The route must announce a server restart, give a new client a cursor, unsubscribe after a disconnect, and tell
-   * clients that the bus has ended. During a long replay or a burst, it must deliver every event or announce the gap. Default: false.
+   * clients that the bus has ended. During a long replay or a burst, it must deliver every event or announce the gap, and it must lose none while its handler runs. Default: false.
    */
   strict?: boolean | undefined
+  /**
+   * Checks that the route also resumes from this query parameter, and that a newer `Last-Event-ID` takes precedence. Pages on another
+   * origin use `'lastEventId'`. Default: requests have no query.
+   */
+  cursorParam?: string | undefined
   /**
    * Adds the backpressure checks, with or without `strict`. For a client that stops reading, the route must wait, disconnect it or
    * announce what it drops, rather than buffer without limit. `true` allows a `maxBufferedBytes` of 5,000,000. Default: false.
@@ -51,6 +58,7 @@ const ENDPOINT_RULES = {
   filter: { type: 'function' },
   state: { type: 'object' },
   strict: { type: 'boolean', default: false },
+  cursorParam: { type: 'string' },
   backpressure: {},
 } as const satisfies OptionRules<Omit<EndpointParameters, keyof CheckParameters>>
 
@@ -84,10 +92,11 @@ export async function checkEndpoint<Events extends EventMap<Events> = AnyEvents,
   parameters: EndpointParameters<NoInfer<Events>, State> = {},
 ): Promise<void> {
   check('createEndpoint', createEndpoint, 'function')
-  const { filter, state, strict, backpressure } = readOptions(
+  const { filter, state, strict, cursorParam, backpressure } = readOptions(
     check('parameters', parameters, 'object'),
     ENDPOINT_RULES,
   )
+  if (cursorParam === '') throw outOfRange('cursorParam must not be empty')
   const expectations = checkExpectations({ filter, state })
   const events = checkArbitrary<EndpointScenario['events']>(
     'events',
@@ -101,10 +110,13 @@ export async function checkEndpoint<Events extends EventMap<Events> = AnyEvents,
     return { subject, expectations, events, trial }
   }
   const backpressureChecks = new BackpressureChecks(backpressure)
-  const selected = [...STRICT_CHECKS, ...backpressureChecks.all].find(({ path }) => path === parameters.path)
+  const cursorChecks = cursorParam === undefined ? [] : queryChecks(cursorParam)
+  const selected = [...STRICT_CHECKS, ...cursorChecks, ...backpressureChecks.all].find(
+    ({ path }) => path === parameters.path,
+  )
   const checks = selected
     ? [selected]
-    : [...(strict ? STRICT_CHECKS : []), ...(backpressure ? backpressureChecks.all : [])]
+    : [...(strict ? STRICT_CHECKS : []), ...cursorChecks, ...(backpressure ? backpressureChecks.all : [])]
   if (!selected) {
     await assertProperty<EndpointScenario>(
       {

@@ -40,7 +40,7 @@ export class EndpointClient {
     this.#published = published
     this.#diagnosis = new IdDiagnosis(published)
     this.cursor = after?.toString()
-    this.audit = new ReplayAudit([{ events: published }], after, expectations)
+    this.audit = new ReplayAudit([{ events: published }], after, expectations, true)
   }
 
   get isBehind(): boolean {

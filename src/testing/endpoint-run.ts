@@ -54,6 +54,8 @@ export class EndpointRun {
   client: EndpointClient
   /** Called with each event that the client reads, until its next disconnect. */
   onEvent: ((event: BusEvent, block: WireBlock) => void) | undefined
+  /** Moves the client's cursor into this query parameter. With `oldCursor`, the query has that one, and the header the client's. */
+  cursorQuery: { readonly param: string; readonly oldCursor?: string | undefined } | undefined
   readonly #context: RunContext
   readonly #trial: Trial
   #route!: Route
@@ -89,7 +91,12 @@ export class EndpointRun {
   }
 
   #explain(error: unknown): unknown {
-    const explained = this.client.explain(error)
+    const { due } = this.client.audit.position
+    const explained = this.client.explain(
+      isHang(error) && due < Infinity
+        ? new Violation('hung', `event ${due} never arrived, and ${error.message}`)
+        : error,
+    )
     if (!isHang(explained) || !this.#lastConnection?.isCompressed) return explained
     const cause = 'the response is compressed, which can hold events back in a buffer'
     const remedy = 'Send `Cache-Control: no-transform`, or flush after each event'
@@ -205,21 +212,29 @@ export class EndpointRun {
   }
 
   async #request(isRacing: boolean, afterCall?: () => void): Promise<Exchange> {
-    const { cursor } = this.client
+    const { header, query } = this.#placeCursor()
     const verb = this.#connection ? 'reconnect' : 'connect'
-    this.#trial.step(`${verb} ${cursor === undefined ? 'as a new client' : `with Last-Event-ID ${cursor}`}`)
+    const carriers = [header && `Last-Event-ID ${header}`, query].filter(Boolean).join(' and ')
+    this.#trial.step(`${verb} ${carriers ? `with ${carriers}` : 'as a new client'}`)
     this.disconnect()
     this.#lastConnection = undefined
     this.#disconnected = new AbortController()
     const headers = {
       accept: 'text/event-stream',
       ...this.#context.headers,
-      ...(cursor !== undefined && { 'last-event-id': cursor }),
+      ...(header && { 'last-event-id': header }),
     }
-    const prepared = this.#route(headers, this.#disconnected.signal)
+    const prepared = this.#route(`/events${query}`, headers, this.#disconnected.signal)
     const exchange = (typeof prepared === 'function' ? prepared : await prepared)()
     afterCall?.()
     return { ...exchange, begun: Promise.all([exchange.begun, isRacing && this.#race(exchange.begun)]) }
+  }
+
+  #placeCursor(): { header: string | undefined; query: string } {
+    const { cursor } = this.client
+    if (!this.cursorQuery || cursor === undefined) return { header: cursor, query: '' }
+    const { param, oldCursor } = this.cursorQuery
+    return { header: oldCursor && cursor, query: `?${new URLSearchParams([[param, oldCursor ?? cursor]])}` }
   }
 
   /** Publishes at the handler's first `await`, and again at the one after it reads the head, if it does. */
@@ -239,8 +254,7 @@ export class EndpointRun {
   }
 
   /** Reads until the condition holds or the response ends, but no longer than the trial's patience. */
-  async readUntil(isDone: () => boolean): Promise<void> {
-    const remainingMs = this.#trial.startWaiting()
+  async readUntil(isDone: () => boolean, remainingMs = this.#trial.startWaiting()): Promise<void> {
     while (this.#connection && !isDone() && remainingMs() > 0) {
       if (await waitAtMost(remainingMs(), this.#connection.receive())) this.#readBlock()
     }

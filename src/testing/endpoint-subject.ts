@@ -11,6 +11,7 @@ import { nextTurn, type Trial } from './property.ts'
 
 /** Prepares a request. The result calls the handler synchronously. */
 export type Route = (
+  path: string,
   headers: Record<string, string>,
   signal: AbortSignal,
 ) => (() => Exchange) | Promise<() => Exchange>
@@ -57,15 +58,15 @@ function fetchRoute(handler: RequestHandler): Route {
       'the result of the handler must be a Response, unless the handler declares (req, res)',
     )
   })
-  return (headers, signal) => () => {
-    const response = send('/events', { headers, signal })
+  return (path, headers, signal) => () => {
+    const response = send(path, { headers, signal })
     return { response, begun: response }
   }
 }
 
 function nodeRoute(node: NodeModules, handler: NodeHandler, onThrow: (error: unknown) => void): Route {
-  return async (headers, signal) => {
-    const { handle } = await sendToNode(node, headers, signal, onThrow)
+  return async (path, headers, signal) => {
+    const { handle } = await sendToNode(node, path, headers, signal, onThrow)
     return () => handle(handler)
   }
 }

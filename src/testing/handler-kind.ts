@@ -25,7 +25,7 @@ export async function detectNodeHandler(
   const disconnected = new AbortController()
   const { signal } = disconnected
   trial.defer(() => disconnected.abort())
-  const { req, res, handle } = await sendToNode(node, HEADERS, signal)
+  const { req, res, handle } = await sendToNode(node, '/events', HEADERS, signal)
   addRequestMembers(req, signal)
   const result = (async () => (handler as NodeHandler)(req, res))()
   const verdict = Promise.race([

@@ -6,6 +6,7 @@ import { invalidArgument } from '../util/errors.ts'
 import { warnOfIgnoredStart } from '../util/ignored-start.ts'
 import { type OptionRules, readOptions } from '../util/read-options.ts'
 import { ConsumerPosition } from './position.ts'
+import { leadOf } from './snapshot-ahead.ts'
 import { describeDifference, isEqualOverJson, overJson, show } from './values.ts'
 import { Violation } from './violation.ts'
 
@@ -112,8 +113,19 @@ export class ReplayAudit {
   /** A snapshot without an ID. The next event, or the end, shows its position. */
   #unplacedSnapshot: ReceivedFrame | undefined
   #isSnapshotDue = false
+  readonly #isLive: boolean
 
-  constructor(sequences: readonly IdSequence[], after: number | undefined, expectations: StreamExpectations) {
+  /**
+   * `isLive`: frames are added as they arrive, so a snapshot may include the events that were published by then. In a whole recording,
+   * a stale snapshot could equal some much later state.
+   */
+  constructor(
+    sequences: readonly IdSequence[],
+    after: number | undefined,
+    expectations: StreamExpectations,
+    isLive = false,
+  ) {
+    this.#isLive = isLive
     this.#sequences = sequences
     this.#sequence = sequences[0] ?? { events: [] }
     this.#expectations = expectations
@@ -197,18 +209,23 @@ export class ReplayAudit {
     const { state } = this.#expectations
     this.#unplacedSnapshot = undefined
     if (!snapshot || !state) return
-    const events = this.#sequence.events.filter((event) => event.id <= lastId && this.#passes(event))
-    const expected = events.reduce(
-      (value, event) => state.reduce(value, event),
-      structuredClone(state.initial),
-    )
+    const reduce = (value: unknown, event: BusEvent): unknown => state.reduce(value, event)
+    const { events } = this.#sequence
+    const next = this.#indexAfter(lastId)
+    const passing = (some: BusEvent[]): BusEvent[] => some.filter((event) => this.#passes(event))
+    const expected = passing(events.slice(0, next)).reduce(reduce, structuredClone(state.initial))
     if (isEqualOverJson(snapshot.data, expected)) return
     const difference = describeDifference(overJson(snapshot.data), overJson(expected))
-    const position = Math.min(lastId, this.#sequence.events.at(-1)?.id ?? 0)
-    throw new Violation(
-      'altered',
-      `the state after event ${position} is ${show(expected)}, but the snapshot has ${show(snapshot.data)}${difference}`,
-    )
+    const position = Math.min(lastId, events.at(-1)?.id ?? 0)
+    const mismatch = `the state after event ${position} is ${show(expected)}, but the snapshot has ${show(snapshot.data)}${difference}`
+    const lead = this.#isLive
+      ? leadOf(snapshot.data, expected, passing(events.slice(next)), reduce)
+      : undefined
+    if (lead?.isHarmless) return
+    const cause = lead
+      ? `\nThe snapshot already includes event ${lead.eventId}, and a client that applies it again does not get the right state`
+      : ''
+    throw new Violation('altered', mismatch + cause)
   }
 
   #passes(event: BusEvent): boolean {

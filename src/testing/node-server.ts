@@ -44,9 +44,10 @@ export async function loadNodeModules(): Promise<NodeModules | undefined> {
   }
 }
 
-/** Sends `GET /events` to a new server. `signal` disconnects, and `onThrow` gets the handler's error. */
+/** Sends a GET request to a new server. `signal` disconnects, and `onThrow` gets the handler's error. */
 export async function sendToNode(
   node: NodeModules,
+  path: string,
   headers: Record<string, string>,
   signal: AbortSignal,
   onThrow?: (error: unknown) => void,
@@ -58,7 +59,7 @@ export async function sendToNode(
   )
   server.emit('connection', serverSocket)
   const request = node.http.request({
-    path: '/events',
+    path,
     // As a browser does, so that compression middleware takes effect.
     headers: { host: 'localhost', 'accept-encoding': 'gzip', ...headers },
     createConnection: () => clientSocket as never,

@@ -132,8 +132,8 @@ export function waitAtMost(ms: number, promise: Promise<unknown>): Promise<boole
   })
 }
 
-export function pause(): Promise<boolean> {
-  return waitAtMost(POLL_MS, new Promise(() => {}))
+export function pause(ms = POLL_MS): Promise<boolean> {
+  return waitAtMost(ms, new Promise(() => {}))
 }
 
 export function nextTurn(): Promise<false> {

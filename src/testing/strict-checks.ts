@@ -1,25 +1,16 @@
-/* The fixed scenarios that `strict` adds to `checkEndpoint`. Each has a ring that never overflows. */
+/* The fixed scenarios that `strict` adds to `checkEndpoint`. */
 
 import { idIn } from './endpoint-client.ts'
 import { EndpointRun, type RunContext } from './endpoint-run.ts'
+import { BUS, connectAndCatchUp, countToPublish, type FixedCheck, MISSED_EVENTS } from './fixed-check.ts'
 import { nextTurn, pause } from './property.ts'
+import { RACE_CHECK } from './race-check.ts'
 import { countOf } from './values.ts'
 import { Violation } from './violation.ts'
-
-export interface FixedCheck {
-  /** Heads the report of a failure. */
-  readonly rule: string
-  /** As the `path` parameter, selects this check alone. */
-  readonly path: string
-  run(context: RunContext): Promise<void>
-}
 
 /** The default `ringSize`. */
 const LONG_HISTORY = 8000
 const BURST = 2000
-const BUS = { ringSize: 20_000, maxQueued: 256 }
-/** More than a route would replay to a new client as recent history. */
-const MISSED_EVENTS = 300
 /** A route may keep a few shared subscriptions, but not one for each client. */
 const CLIENTS = 5
 const MAX_RECONNECTS = 3
@@ -66,6 +57,7 @@ export const STRICT_CHECKS: readonly FixedCheck[] = [
     path: 'strict:end',
     run: checkEnd,
   },
+  RACE_CHECK,
 ]
 
 /** Returns the new server, and its client with the old cursor. `lastIdOf` gives the number of events that precede its return. */
@@ -216,15 +208,4 @@ async function checkLongHistory(context: RunContext): Promise<void> {
   await connectAndCatchUp(live, context)
   live.publish(BURST)
   await live.finish(false)
-}
-
-async function connectAndCatchUp(run: EndpointRun, { trial }: RunContext): Promise<void> {
-  await run.connect()
-  trial.step('read all events')
-  if (run.client.isBehind) await run.catchUp()
-}
-
-/** Enough for some events to pass the filter. */
-function countToPublish({ events, expectations }: RunContext): number {
-  return expectations.filter ? Math.min(events?.length ?? Infinity, MISSED_EVENTS) : 3
 }

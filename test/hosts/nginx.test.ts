@@ -12,10 +12,11 @@ import { describe, expect, it, onTestFinished } from 'vitest'
 import { createProjection } from '../../src/extensions/state/index.ts'
 import { EventBus } from '../../src/index.ts'
 import { serveSse } from '../../src/server/node/index.ts'
+import { checkEndpoint } from '../../src/testing/index.ts'
 import { describeInBrowser } from '../demo/browser.ts'
 import { usePackedProject } from '../package/support/project.ts'
 import { bodyOf, describeWrites, listen } from '../support/http/write-rules.ts'
-import { printedWith } from '../support/manual/printed.ts'
+import { evaluate, printedWith } from '../support/manual/printed.ts'
 import { freePort } from '../support/network/free-port.ts'
 import { until } from '../support/until.ts'
 import { openPage, serveClientFiles } from './client-page.ts'
@@ -26,12 +27,12 @@ const CERTIFICATE =
 const TEMPORARY_PATHS = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
 
 /** Runs until the end of the test. Returns its port. `directives` are added to each location that proxies. */
-async function startNginx(upstreamPort: number, directives = ''): Promise<number> {
+async function startNginx(upstreamPort: number, directives = '', protocol = 'ssl http2'): Promise<number> {
   const port = await freePort()
   const cwd = mkdtempSync(join(tmpdir(), 'resumable-bus-nginx-'))
   execFileSync('openssl', CERTIFICATE.split(' '), { cwd, stdio: 'ignore' })
   const server = printedWith('production/deploying.md', 'proxy_pass')
-    .replace('listen 443', `listen 127.0.0.1:${port}`)
+    .replace('listen 443 ssl http2', `listen 127.0.0.1:${port} ${protocol}`)
     .replaceAll('127.0.0.1:3000;', `127.0.0.1:${upstreamPort}; ${directives}`)
   const paths = TEMPORARY_PATHS.map((name) => `${name}_temp_path ${name};`).join(' ')
   writeFileSync(
@@ -63,6 +64,34 @@ describe.skipIf(!hasNginx)('nginx', () => {
     const { host, port } = await listen(createServer(listener))
     return bodyOf(get({ host, port: await startNginx(port), path, rejectUnauthorized: false }))
   })
+
+  it.each([
+    { verdict: 'passed', directives: '' },
+    { verdict: 'silent_gap', directives: 'proxy_set_header Last-Event-ID "";' },
+    { verdict: 'silent_gap', directives: 'set $args "";' },
+    { verdict: 'hung', directives: 'proxy_ignore_headers X-Accel-Buffering;' },
+  ])(
+    "gets the verdict $verdict from the testing guide's check, with $directives",
+    async ({ verdict, directives }) => {
+      const port = await freePort()
+      const printed = printedWith('guides/testing.md', '.listen(3000')
+        .replace('3000', `${port}`)
+        .replace('8080', `${await startNginx(port, directives, '')}`)
+        .replace('await checkEndpoint', 'export const check = checkEndpoint')
+      const modules = {
+        'node:http': { createServer },
+        'resumable-bus/node': { serveSse },
+        'resumable-bus/testing': { checkEndpoint },
+      }
+      const { check } = evaluate<{ check: Promise<void> }>(printed, modules)
+      expect(
+        await check.then(
+          () => 'passed',
+          ({ code }) => code,
+        ),
+      ).toBe(verdict)
+    },
+  )
 
   it('forbids caches to store its response to an outage', async () => {
     const port = await startNginx(await freePort())

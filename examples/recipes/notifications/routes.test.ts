@@ -12,11 +12,13 @@ const loggedInAs = (id: string) => (bus: EventBus<Events>) => {
   })
   return express()
     .use((req, _res, next) => {
-      Object.assign(req, { url: '/inbox/events?user=bob', user: { id } })
+      const query = req.url.split('?')[1] ?? '' // may have the cursor
+      Object.assign(req, { url: `/inbox/events?user=bob&${query}`, user: { id } })
       next()
     })
     .use(inboxRoutes(inboxes))
 }
 
-test('Bob gets each event once', () => checkEndpoint(loggedInAs('bob'), { strict: true }))
+test('Bob gets each event once', () =>
+  checkEndpoint(loggedInAs('bob'), { strict: true, cursorParam: 'lastEventId' }))
 test('Alice cannot read his inbox', () => assert.rejects(checkEndpoint(loggedInAs('alice')), /\b401\b/))

@@ -18,7 +18,7 @@ const asAnn = (bus: EventBus<Events>) => {
   const app = createApp(bus)
   return (request: Request) => {
     request.headers.set('authorization', 'Bearer test')
-    return app.fetch(new Request('http://localhost/inbox/ann', request))
+    return app.fetch(new Request(request.url.replace('/events', '/inbox/ann'), request))
   }
 }
 
@@ -27,4 +27,5 @@ await checkEndpoint(asAnn, {
     fc.record({ type: fc.constant('mail'), data: fc.record({ to: fc.constantFrom('ann', 'bob') }) }),
   ),
   filter: ({ data }) => data.to === 'ann',
+  cursorParam: 'lastEventId',
 })

@@ -26,5 +26,7 @@ test('replays one room, and releases idle rooms', async () => {
 })
 
 test('resumes', async () => {
-  await checkEndpoint((bus) => createRoute(new BusRegistry({ create: () => bus })))
+  await checkEndpoint((bus) => createRoute(new BusRegistry({ create: () => bus })), {
+    cursorParam: 'lastEventId',
+  })
 }, 60_000)
