@@ -337,7 +337,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
     const saveStates = () => Promise.all(Array.from(this.#stateSavers, (save) => save()))
     const target = new TrimTarget(this.#tail, requestedId)
     if (toId === undefined) this.#trims = (this.#trims ?? new Set<TrimTarget>()).add(target)
-    const trimming = trimLog(this.#tail, target, force, saveStates)
+    const trimming = trimLog(this.#tail, target, force, saveStates, () => this.closed)
     this.stayOpenFor(trimming)
     await trimming.finally(() => this.#trims?.delete(target))
   }

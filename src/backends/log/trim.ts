@@ -9,6 +9,8 @@ import type { LogTail } from './tail.ts'
 
 /** Projections of other processes save a second after an event, unless they wait for other saves. */
 const STATE_WAIT_MS = 10_000
+/** `close()` waits for a trim, and must end well within the usual 10 s of a shutdown. */
+const CLOSING_WAIT_MS = 3000
 const STATE_POLL_MS = 100
 
 /** The last event that a trim deletes. Once read, it can only move back. */
@@ -44,6 +46,7 @@ export async function trimLog(
   target: TrimTarget,
   force: boolean,
   saveStates: () => Promise<unknown>,
+  isClosing: () => boolean,
 ): Promise<void> {
   const { backend } = tail
   const { log } = backend
@@ -51,7 +54,7 @@ export async function trimLog(
   await backend.confirm('trim', (timeout) => tail.catchUp(timeout))
   const id = target.lastId()
   await backend.confirm('trim', saveStates)
-  if (!force) await awaitStates(tail, id)
+  if (!force) await awaitStates(tail, id, isClosing)
   await backend.confirm('trim', async (timeout) => {
     const result = await log.trim?.(tail.epoch, target.lastId())
     await tail.catchUp(timeout)
@@ -59,9 +62,9 @@ export async function trimLog(
   })
 }
 
-async function awaitStates(tail: LogTail, toId: number): Promise<void> {
+async function awaitStates(tail: LogTail, toId: number, isClosing: () => boolean): Promise<void> {
   const { backend } = tail
-  const deadline = now() + Math.min(STATE_WAIT_MS, backend.timeoutMs)
+  const startedAt = now()
   for (;;) {
     const stored = await backend.confirm('trim', async () => (await backend.log.listStates?.()) ?? [])
     const { epoch, inheritedId, firstId } = tail.bounds as LogBounds
@@ -70,7 +73,8 @@ async function awaitStates(tail: LogTail, toId: number): Promise<void> {
     )
     const error = statesBehind(states, firstId, toId)
     if (!error) return
-    if (now() >= deadline) throw error
+    if (now() - startedAt >= Math.min(isClosing() ? CLOSING_WAIT_MS : STATE_WAIT_MS, backend.timeoutMs))
+      throw error
     await sleep(STATE_POLL_MS)
   }
 }

@@ -155,15 +155,17 @@ test.each([
   { timeoutMs: 0, waitMs: 10_000 },
   { timeoutMs: 60_000, waitMs: 10_000 },
   { timeoutMs: 1000, waitMs: 1000 },
+  { timeoutMs: 10_000, waitMs: 3000, closes: true },
 ])(
   'a trim waits $waitMs ms for the save of another process, with timeoutMs: $timeoutMs',
-  async ({ timeoutMs, waitMs }) => {
+  async ({ timeoutMs, waitMs, closes }) => {
     const { bus } = await open({ timeoutMs }, undefined, {
       trim: async () => 'trimmed',
       listStates: async () => [{ name: 'board', epoch: bus.epoch, lastEventId: 0 }],
     })
     await bus.publish(TICK)
     const trimmed = outcomeOf(bus.trim())
+    if (closes) void bus.close()
     await passWithTurns(waitMs - 200)
     expect(trimmed).toEqual({})
     await passWithTurns(400)

@@ -122,6 +122,18 @@ describe("behind Hono's CSRF check, without an Origin", () => {
   })
 })
 
+test.each([400, 500])(
+  'a 403 stays final if a body parser responds to the repeat with %i',
+  async (gatewayStatus) => {
+    const fates: RequestFate[] = [{ cutAt: 5 }, { gatewayStatus: 403 }, { gatewayStatus }]
+    const { fetch } = fetchWire(saying(TEXT), () => fates.shift() ?? {})
+    const response = await resumingFetch({ fetch })(URL, POST)
+    const outcome = response.text().catch(({ status }) => status)
+    await vi.advanceTimersByTimeAsync(1000)
+    expect(await outcome).toBe(403)
+  },
+)
+
 test('a resume is repeated only once after a 403, and a start is not', async () => {
   const resumed = await read(saying(TEXT), [{ cutAt: 5, gatewayStatus: undefined }], { gatewayStatus: 403 })
   expect([resumed.text, resumed.hasRange.length]).toEqual(['failed: http_error', 3])

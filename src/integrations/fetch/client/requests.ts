@@ -147,7 +147,12 @@ export class RunRequests {
     const reply = await this.#fetch(init, command)
     if (command.verb === 'start' || reply.status !== 403 || reply.isOurs || !this.#bodyType) return reply
     reply.exchange.cut()
-    return this.#fetch({ ...init, headers: { ...init.headers, 'content-type': this.#bodyType } }, command)
+    const headers = { ...init.headers, 'content-type': this.#bodyType }
+    const repeated = await this.#fetch({ ...init, headers }, command)
+    if (!isFromAnotherRoute(repeated)) return repeated
+    // A body parser has refused the repeat before the access check, which must not hide a real 403.
+    repeated.exchange.cut()
+    return reply
   }
 
   async #fetch(init: RequestInit, command: Command): Promise<Reply> {

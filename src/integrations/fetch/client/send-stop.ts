@@ -31,7 +31,7 @@ async function attemptStop(requests: RunRequests): Promise<Reply> {
 function warnIfRefused({ isOurs, status }: Reply): void {
   if (isOurs || status < 400) return
   printUnhandled(
-    'a stop request was refused, so its run may continue. Middleware and proxies must accept it, although it has no body',
+    'a stop request was refused by middleware or a proxy, so its run may continue',
     undefined,
     `status ${status}`,
   )
