@@ -91,16 +91,16 @@ export class EndpointRun {
   }
 
   #explain(error: unknown): unknown {
-    const { due } = this.client.audit.position
-    const explained = this.client.explain(
-      isHang(error) && due < Infinity
-        ? new Violation('hung', `event ${due} never arrived, and ${error.message}`)
-        : error,
-    )
+    const explained = this.client.explain(isHang(error) ? this.#withDueEvent(error) : error)
     if (!isHang(explained) || !this.#lastConnection?.isCompressed) return explained
     const cause = 'the response is compressed, which can hold events back in a buffer'
     const remedy = 'Send `Cache-Control: no-transform`, or flush after each event'
     return new Violation('hung', `${cause}. ${remedy}\nIf it is flushed: ${explained.message}`)
+  }
+
+  #withDueEvent(hang: Violation): Violation {
+    const { due } = this.client.audit.position
+    return due < Infinity ? new Violation('hung', `${hang.message}\nEvent ${due} never arrived`) : hang
   }
 
   get isConnected(): boolean {

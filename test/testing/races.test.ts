@@ -139,7 +139,7 @@ test('a hang names the event that never arrived', () =>
         endOnFailure: true,
       },
     ),
-  ).rejects.toThrow('hung: event 1 never arrived'))
+  ).rejects.toThrow(/hung: .*\nEvent 1 never arrived/))
 
 describe('cursorParam', () => {
   const parameters = {
