@@ -1,6 +1,7 @@
 /* A state together with the last event in it: what a client needs to resume from there. */
 
 import { cursorText, readCursor } from '../../protocol/cursor.ts'
+import { isThenable } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
 
 /**
@@ -51,6 +52,11 @@ export function checkSnapshot<State>(given: Snapshot<State>, defaultEpoch: strin
   // Without `data`, the state is most likely there under another name.
   if (data === undefined || cursor?.epoch === undefined) {
     throw invalidArgument('a snapshot must be { data, lastEventId, epoch? }')
+  }
+  // JSON would turn it into an empty state.
+  if (isThenable(data)) {
+    Promise.resolve(data).catch(() => {})
+    throw invalidArgument("a snapshot's data is a promise. Await it first")
   }
   return { data, lastEventId: cursor.id, epoch: cursor.epoch }
 }

@@ -1,5 +1,6 @@
 /* Starts runs: buffers the request, claims its key, and calls the handler once. */
 
+import { consumedBodyHint } from '../../server/stream/consumed-body.ts'
 import { forwardable } from '../../server/stream/forwarding.ts'
 import { bindContext } from '../../util/async-context.ts'
 import { Changes } from '../../util/changes.ts'
@@ -81,7 +82,11 @@ export class Starter<Req extends Request, Rest extends unknown[]> {
       if (!/^(Syntax|Type)Error$/.test((error as Error)?.name)) throw error
       // Usually the server's mistake, unlike malformed JSON.
       if ((error as Error).name === 'TypeError')
-        printUnhandled('nameOf failed', withoutValues(error as Error, `${this.#options.nameOf}`))
+        printUnhandled(
+          'nameOf failed',
+          withoutValues(error as Error, `${this.#options.nameOf}`),
+          consumedBodyHint(body.wasUsed, error),
+        )
       return errorResponse('invalid_request', 'nameOf could not read a name from the request')
     }
     try {

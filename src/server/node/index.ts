@@ -138,10 +138,10 @@ export function serveSse<Events = AnyEvents>(
  *
  * const rooms = new BusRegistry()
  * // Check that the room exists and that the user may read it: `get` creates a bus for any name.
- * const mayRead = (name: string) => ['lobby', 'support'].includes(name)
+ * const mayRead = async (name: string) => ['lobby', 'support'].includes(name)
  *
  * server.on('request', (req, res) =>
- *   serveChannels((name) => (mayRead(name) ? { bus: rooms.get(name) } : undefined), req, res),
+ *   serveChannels(async (name) => ((await mayRead(name)) ? { bus: rooms.get(name) } : undefined), req, res),
  * )
  * ```
  */

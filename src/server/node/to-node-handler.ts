@@ -12,6 +12,7 @@ import { runSoon } from '../../util/run-soon.ts'
 import { after } from '../../util/timer.ts'
 import { ENDED_BY_SHUTDOWN, initialSetback, onSentAway, SELF_PACED } from '../stream/body-marks.ts'
 import { type ChunkSource, sourceOf } from '../stream/chunk-source.ts'
+import { consumedBodyHint } from '../stream/consumed-body.ts'
 import { forwardable, withoutHopByHop } from '../stream/forwarding.ts'
 import { printIfOutage } from '../stream/print-outage.ts'
 import type { Setback } from '../stream/setback.ts'
@@ -107,7 +108,7 @@ function isOwnEnd(error: unknown): boolean {
   return OWN_ENDS.some((code) => hasCode(error, code))
 }
 
-/** The body failed, or the head could not be written. Without a head the answer is 500, else it is torn. */
+/** The body failed, or the headers could not be written. Sends a 500, or disconnects if the headers are sent. */
 async function fail(res: ServerResponse, gone: AbortSignal): Promise<void> {
   if (res.headersSent) {
     await untilSent(res, gone)
@@ -126,15 +127,16 @@ async function responseTo(
   hasClientLeft: () => boolean,
 ): Promise<Response> {
   if (request === undefined) return new Response(null, { status: 400 })
+  const { bodyUsed } = request
   try {
     const response = await handler(request)
-    // By its shape, since a framework's own Response may be of another realm.
+    // Checked by shape, since a framework's own Response may come from another realm.
     if (typeof response?.headers?.get === 'function' && !response.bodyUsed) return forwardable(response)
     throw invalidArgument('the handler must return a Response whose body is unread')
   } catch (error) {
     // A disconnect aborts the request's signal and body, which makes many handlers fail.
     if (hasClientLeft()) printIfOutage(error)
-    else printUnhandled('the handler of toNodeHandler failed', error)
+    else printUnhandled('the handler of toNodeHandler failed', error, consumedBodyHint(bodyUsed, error))
   }
   return new Response(null, { status: 500 })
 }
