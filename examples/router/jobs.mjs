@@ -18,30 +18,31 @@ export function startWorker(bus, steps) {
   return startRouter(bus, {
     handlers: [
       {
-        pattern: { system: 'jobs', type: 'commands.start' },
-        handle({ path, data }) {
-          if (running.has(path)) return answer(path, 'rejected', new Error(`${path} is running`))
-          const unknown = data.steps.find((name) => !Object.hasOwn(steps, name))
-          if (unknown !== undefined) return answer(path, 'rejected', new Error(`unknown step: ${unknown}`))
-          const cancel = new AbortController()
-          running.set(path, cancel)
-          answer(path, 'accepted')
-          // Not awaited, so that the next command does not wait for this job.
-          void run(path, data.steps, cancel.signal)
-        },
-      },
-      {
-        pattern: { system: 'jobs', type: 'commands.cancel' },
-        handle({ path }) {
-          const cancel = running.get(path)
-          if (cancel === undefined) return answer(path, 'rejected', new Error(`${path} is not running`))
-          cancel.abort()
-          answer(path, 'accepted')
-        },
+        // One handler for both commands. With two, a cancel could overtake its start.
+        pattern: { system: 'jobs', type: 'commands.(start|cancel)' },
+        handle: (event) => (event.type === 'commands.start' ? start(event) : cancel(event)),
       },
     ],
     onError: (error, { event, pattern }) => console.error('a handler failed', pattern, event?.id, error),
   })
+
+  function start({ path, data }) {
+    if (running.has(path)) return answer(path, 'rejected', new Error(`${path} is running`))
+    const unknown = data.steps.find((name) => !Object.hasOwn(steps, name))
+    if (unknown !== undefined) return answer(path, 'rejected', new Error(`unknown step: ${unknown}`))
+    const job = new AbortController()
+    running.set(path, job)
+    answer(path, 'accepted')
+    // Not awaited, so that the next command does not wait for this job.
+    void run(path, data.steps, job.signal)
+  }
+
+  function cancel({ path }) {
+    const job = running.get(path)
+    if (job === undefined) return answer(path, 'rejected', new Error(`${path} is not running`))
+    job.abort()
+    answer(path, 'accepted')
+  }
 
   async function run(path, names, signal) {
     for (const [at, name] of names.entries()) {

@@ -28,3 +28,24 @@ test('the job system of examples/router accepts, rejects, reports progress, canc
   ])
   expect(lines.at(-1)).toBe('left     0 subscribers')
 })
+
+test('a cancel in examples/router does not overtake its start', async () => {
+  const program = `
+    import { EventBus } from 'resumable-bus'
+    import { JobClient, startWorker } from './jobs.mjs'
+    const bus = new EventBus()
+    startWorker(bus, { wait: () => new Promise(() => {}) })
+    const jobs = new JobClient(bus)
+    const starts = ['a', 'b', 'c'].map((name) => jobs.command('start', name, { steps: ['wait'] }))
+    const replies = bus.subscribe({ filter: ({ path, type }) => path === 'c' && !type.startsWith('commands') })
+    await Promise.allSettled([...starts, jobs.command('cancel', 'c')])
+    console.log((await replies.next()).value.type, (await replies.next()).value.type)
+    process.exit()`
+  const options = { cwd: join(ROOT, 'examples/router') }
+  const { stdout } = await promisify(execFile)(
+    process.execPath,
+    ['--input-type=module', '-e', program],
+    options,
+  )
+  expect(stdout).toBe('accepted accepted\n')
+})
