@@ -1,14 +1,7 @@
 /** The chat's server: one handler behind `resumable`, the messages so far, and a door for the Cut button. Loopback only. */
 import { createServer } from 'node:http'
 import { fileURLToPath } from 'node:url'
-import {
-  convertToModelMessages,
-  createUIMessageStreamResponse,
-  generateId,
-  isStepCount,
-  streamText,
-  toUIMessageStream,
-} from 'ai'
+import { createUIMessageStreamResponse, isStepCount, streamText, toUIMessageStream } from 'ai'
 import { build } from 'esbuild'
 import { Hono } from 'hono'
 import { resumable } from 'resumable-bus/fetch'
@@ -25,6 +18,7 @@ import {
   serveFile,
 } from '../shared/serving.mjs'
 import { model, tools } from './model.mjs'
+import { beginTurn } from './saved-chat.mjs'
 
 const DEFAULT_PORT = 4200
 /** Chats that are remembered; the oldest goes first. */
@@ -49,32 +43,33 @@ async function bundlePage() {
 
 function chatApp() {
   const chats = new Map()
-  const remember = (id, messages) => {
+  const load = async (id) => chats.get(id) ?? []
+  const save = async (id, messages) => {
     chats.delete(id)
     chats.set(id, messages)
     if (chats.size > MAX_CHATS) chats.delete(chats.keys().next().value)
   }
   let runs = 0
 
-  // The handler is what the AI SDK's manual shows. `resumable` and `nameOf` are what this package adds.
+  // An ordinary AI SDK handler. `resumable` and `nameOf` are what this package adds.
   const answer = resumable(
     async (request) => {
-      const { id, messages } = await request.json()
-      remember(id, messages)
+      const body = await request.json()
+      const turn = await beginTurn(body.id, body, { load, save })
+      if (turn instanceof Response) return turn
       const run = ++runs
       const result = streamText({
         model,
         tools,
-        messages: await convertToModelMessages(messages),
+        messages: turn.prompt,
         stopWhen: isStepCount(2),
         abortSignal: request.signal,
       })
       const stream = toUIMessageStream({
         stream: result.stream,
-        originalMessages: messages,
-        generateMessageId: generateId,
+        originalMessages: turn.originalMessages,
         messageMetadata: ({ part }) => (part.type === 'start' ? { run } : undefined),
-        onEnd: ({ messages }) => remember(id, messages),
+        onEnd: turn.onEnd,
       })
       return createUIMessageStreamResponse({ stream })
     },
@@ -84,7 +79,7 @@ function chatApp() {
   return new Hono()
     .post('/api/chat', (context) => answer(context.req.raw))
     .get('/api/chat/:id/stream', (context) => answer.replay(context.req.raw, context.req.param('id')))
-    .get('/api/chat/:id', (context) => context.json(chats.get(context.req.param('id')) ?? []))
+    .get('/api/chat/:id', async (context) => context.json(await load(context.req.param('id'))))
 }
 
 /**

@@ -7,7 +7,7 @@ import { connectBus } from 'resumable-bus/client'
 import { serveSse } from 'resumable-bus/node'
 
 // Replace these with your session lookup and your job.
-const userOf = (_req: IncomingMessage): string | undefined => 'demo'
+const userOf = async (_req: IncomingMessage): Promise<string | undefined> => 'demo'
 async function* generate(signal: AbortSignal) {
   for (const word of ['one ', 'two ', 'three']) yield await sleep(50, word, { signal })
 }
@@ -16,17 +16,20 @@ const buses = new BusRegistry({ maxTotalBytes: 64 * 2 ** 20 }) // beyond this, t
 const running = new Map<string, { stop: AbortController; done: Promise<void> }>()
 
 const server = createServer((req, res) => {
-  const user = userOf(req)
-  if (!user) return void res.writeHead(401).end()
-  const name = `${user}/${`${req.url}`.split(/[/?]/)[2]}` // users can reach only their own jobs
-  const unavailable = (error: unknown) => {
+  route(req, res).catch((error) => {
     console.error(error)
     res.writeHead(503).end()
-  }
-  if (req.method === 'POST') startJob(user, res).catch(unavailable)
-  else if (req.method === 'DELETE') stopJob(name, res)
-  else streamJob(name, req, res).catch(unavailable)
+  })
 })
+
+async function route(req: IncomingMessage, res: ServerResponse) {
+  const user = await userOf(req)
+  if (res.destroyed && req.method === 'POST') return // the client left during the lookup
+  if (!user) return void res.writeHead(401).end()
+  if (req.method === 'POST') return startJob(user, res)
+  const name = `${user}/${`${req.url}`.split(/[/?]/)[2]}` // users can reach only their own jobs
+  return req.method === 'DELETE' ? stopJob(name, res) : streamJob(name, req, res)
+}
 
 async function startJob(user: string, res: ServerResponse) {
   if (Math.max(buses.size, running.size) >= 1000) throw new Error('too many jobs') // finished ones count for idleMs

@@ -5,7 +5,8 @@ import { McpServer } from '@modelcontextprotocol/sdk/server/mcp.js'
 import { StreamableHTTPServerTransport } from '@modelcontextprotocol/sdk/server/streamableHttp.js'
 import { createEventStore } from 'resumable-bus/mcp'
 
-const userOf = (_req: IncomingMessage): string | undefined => 'demo' // replace with your authentication
+// Replace this with your authentication.
+const userOf = async (_req: IncomingMessage): Promise<string | undefined> => 'demo'
 
 const IDLE_MS = 600_000
 const hosts = ['127.0.0.1', 'localhost', '[::1]']
@@ -15,9 +16,18 @@ const sessions = new Map<
 >()
 const notFound = { jsonrpc: '2.0', id: null, error: { code: -32001, message: 'Session not found' } }
 
-createServer(async (req, res) => {
+createServer((req, res) => {
+  route(req, res).catch((error) => {
+    console.error(error)
+    if (res.headersSent) res.destroy()
+    else res.writeHead(503).end()
+  })
+}).listen(3000, '127.0.0.1')
+
+async function route(req: IncomingMessage, res: ServerResponse) {
   if (!hosts.includes(`${req.headers.host}`.replace(/:\d+$/, ''))) return void res.writeHead(403).end()
-  const user = userOf(req)
+  const user = await userOf(req)
+  if (res.destroyed) return // the client left during the lookup, so no 'close' would release its session
   if (!user) return void res.writeHead(401).end()
   const id = req.headers['mcp-session-id']
   const session = sessions.get(`${id}`)
@@ -25,7 +35,7 @@ createServer(async (req, res) => {
   if (!id && req.method === 'POST') return begin(user, req, res)
   // A 404 tells the client to start a new session.
   res.writeHead(404, { 'content-type': 'application/json' }).end(JSON.stringify(notFound))
-}).listen(3000, '127.0.0.1')
+}
 
 /** Call it after a logout, or the user's open streams continue. */
 export async function closeSessions(user: string) {

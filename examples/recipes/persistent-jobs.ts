@@ -10,7 +10,7 @@ import { createPostgresBus } from 'resumable-bus/postgres'
 import { handleEvents } from 'resumable-bus/router'
 
 // Replace these with your session lookup and your job.
-const userOf = (_req: IncomingMessage): string | undefined => 'demo'
+const userOf = async (_req: IncomingMessage): Promise<string | undefined> => 'demo'
 async function* generate(signal: AbortSignal) {
   for (const word of ['one ', 'two ', 'three']) yield await sleep(1000, word, { signal })
 }
@@ -44,7 +44,8 @@ await once(server, 'listening') // a second start fails here, and leaves the fir
 for (const { name } of crashed.rows) await finish(name, 'failed')
 
 async function route(req: IncomingMessage, res: ServerResponse) {
-  const user = userOf(req)
+  const user = await userOf(req)
+  if (res.destroyed && req.method === 'POST') return // the client left during the lookup
   if (!user) return void res.writeHead(401).end()
   if (req.method === 'POST') return startJob(user, res)
   const name = `${user}/${`${req.url}`.split(/[/?]/)[2]}` // users can reach only their own jobs

@@ -1,13 +1,13 @@
 // Manual: docs/guides/resumable-responses.md
-import { createServer } from 'node:http'
+import type { Server } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { type HttpBindings, serve } from '@hono/node-server'
 import { Hono } from 'hono'
 import { bodyLimit } from 'hono/body-limit'
 import { resumable } from 'resumable-bus/fetch'
-import { toNodeHandler } from 'resumable-bus/node'
 
 // Replace these with your session lookup, database and model.
-const userOf = (request: Request) => request.headers.get('cookie') ?? undefined
+const userOf = async (request: Request) => request.headers.get('cookie') ?? undefined
 const save = async (text: string, stopped: boolean) => console.log({ text, stopped })
 async function* generate(prompt: string, signal: AbortSignal) {
   for (const word of prompt.split(' ')) yield await sleep(200, `${word} `, { signal })
@@ -32,12 +32,12 @@ async function respond(request: Request) {
   return new Response(body.pipeThrough(new TextEncoderStream()))
 }
 
-const nameOf = (request: Request) => `${userOf(request)} ${new URL(request.url).pathname}`
+const nameOf = async (request: Request) => `${await userOf(request)} ${new URL(request.url).pathname}`
 const chat = resumable(respond, { ownerOf: userOf, nameOf })
 
-const app = new Hono()
+const app = new Hono<{ Bindings: HttpBindings }>()
 app.get('/', (c) => c.html('Your page'))
-app.use('/chat/*', async (c, next) => (userOf(c.req.raw) ? next() : c.body(null, 401)))
+app.use('/chat/*', async (c, next) => ((await userOf(c.req.raw)) ? next() : c.body(null, 401)))
 app.post('/chat/:id', bodyLimit({ maxSize: 100_000 }), (c) => chat(c.req.raw))
-app.get('/chat/:id', (c) => chat.replay(c.req.raw, nameOf(c.req.raw)))
-export const server = createServer(toNodeHandler((request) => app.fetch(request))).listen(3000, '127.0.0.1')
+app.get('/chat/:id', async (c) => chat.replay(c.req.raw, await nameOf(c.req.raw)))
+export const server = serve({ fetch: app.fetch, port: 3000, hostname: '127.0.0.1' }) as Server

@@ -100,6 +100,24 @@ describeInBrowser('the page of the chat example', () => {
     expect((await page.locator('.assistant').allTextContents()).join()).not.toContain(LAST_WORDS)
   })
 
+  it('keeps the turns of two tabs that ask alternately', async () => {
+    const gate = await open()
+    gate.allow(Infinity)
+    const second = await page.context().newPage()
+    await second.goto(page.url())
+    for (const [index, tab] of [page, second, page].entries()) {
+      await tab.fill('.composer input', `Question ${index}`)
+      await tab.click('.composer button')
+      await tab
+        .locator('.assistant', { hasText: `Question ${index}` })
+        .filter({ hasText: LAST_WORDS })
+        .waitFor(PATIENCE)
+    }
+    await page.reload()
+    const turns = [0, 1, 2].map((index) => expect.stringMatching(`Question ${index}.*${LAST_WORDS}`))
+    await expect.poll(() => page.locator('.assistant').allTextContents()).toEqual(turns)
+  })
+
   it('fits every window width and has readable contrast in both color schemes', async () => {
     await open()
     await ask()

@@ -146,6 +146,18 @@ describeOnNode24('the Next.js example', () => {
       },
     )
 
+    test('keeps the turns of two tabs that ask alternately', async () => {
+      const second = await openSecondTab()
+      app.allowWords(Infinity)
+      await expectWholeResponseOfOneCall(page)
+      await send(second)
+      await textsOf(second, 'li').toEqual([QUESTION, REPLY, QUESTION, REPLY])
+      await send(page)
+      await expectCounts(page, { calls: 3, words: 3 * WORDS.length, completed: 3 })
+      await page.reload()
+      await textsOf(page, 'li').toEqual([QUESTION, REPLY, QUESTION, REPLY, QUESTION, REPLY])
+    })
+
     test('reports an expired login, and continues after a new one', async () => {
       await press(page, 'Expire the login')
       await textsOf(page, '.notice').toEqual(['Your login has expired. Sign in again'])

@@ -20,6 +20,12 @@ async function outputOf(url: string, id: string): Promise<unknown[]> {
   return output
 }
 
+const LOOKUP = `=> {
+  const user = await sleep(1, _req.headers.cookie ?? 'ann')
+  if (user === 'outage') throw new Error('the session store is down')
+  return user === 'visitor' ? undefined : user
+}`
+
 describeOnNode24('persistent-jobs.ts', () => {
   const project = usePackedProject()
   beforeAll(() => link(project(), 'pg'))
@@ -31,10 +37,19 @@ describeOnNode24('persistent-jobs.ts', () => {
       const code = printedCode('guides/jobs.md', 'persistent-jobs.ts')
       await writeFile(
         join(directory, 'jobs.mts'),
-        replaced(code, 'sleep(1000, word', `sleep(${stepMs}, word`),
+        replaced(replaced(code, 'sleep(1000, word', `sleep(${stepMs}, word`), "=> 'demo'", LOOKUP),
       )
       return serve(directory, ['jobs.mts'], { DATABASE_URL, PROCESS_NAME })
     }
+
+    test('refuses a visitor and another user, and outlives a failed lookup', async () => {
+      const { url } = await start(await databases.create(), 'a')
+      const id = await create(url)
+      const statuses = []
+      for (const cookie of ['visitor', 'outage', 'bo', 'ann'])
+        statuses.push((await fetch(`${url}/jobs/${id}`, { headers: { cookie } })).status)
+      expect(statuses).toEqual([401, 503, 404, 200])
+    })
 
     test('serves a job until its log expires, and then responds with 410', async () => {
       const database = await databases.create()

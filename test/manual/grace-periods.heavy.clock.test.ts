@@ -72,6 +72,7 @@ function network(listener: RequestListener, failure: 'refused' | 502, seed: numb
       cancel: () => void socket.destroy(),
     })
     listener(req, res)
+    await Promise.resolve() // the session lookup
     return new Response(body, { status: res.statusCode, headers: { 'content-type': 'text/event-stream' } })
   })
   return (ms: number) => {

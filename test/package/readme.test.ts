@@ -87,6 +87,7 @@ const HOST_FILES = [
   'docs-production-security-md/routes.ts',
 ]
 
+const SAVED_CHAT = "'./saved-chat.ts'"
 const DASHBOARD = ['bus.ts', 'server.ts', 'recover.ts', 'page.tsx']
 
 const pages = await readPages()
@@ -104,6 +105,8 @@ beforeAll(async () => {
     await writeFile(sourceOf(snippet), snippet.text)
     if (snippet.text.includes("'./logout.ts'"))
       await writeFile(join(dirname(sourceOf(snippet)), 'logout.ts'), recipeFile('express/logout.ts'))
+    if (snippet.text.includes(SAVED_CHAT))
+      await writeFile(join(dirname(sourceOf(snippet)), 'saved-chat.ts'), recipeFile('ai-sdk/saved-chat.ts'))
     if (snippet.run !== 'no') await writeFile(programOf(snippet), await runnable(snippet))
   }
   // The dashboard and the components of this page both import the jobs.ts at its top.
@@ -129,6 +132,11 @@ function programOf(snippet: Snippet): string {
 }
 
 async function runnable({ text, file }: Snippet): Promise<string> {
+  // Node 20 cannot import TypeScript.
+  if (text.includes(SAVED_CHAT)) {
+    await copyFile(join(ROOT, 'examples/chat/saved-chat.mjs'), join(project().directory, 'saved-chat.mjs'))
+    text = text.replace(SAVED_CHAT, "'./saved-chat.mjs'")
+  }
   return file.endsWith('.mts') ? (await transform(text, { loader: 'ts', target: 'node20' })).code : text
 }
 

@@ -1,7 +1,10 @@
 /** `npm run docs` updates these snapshots, which are the pages themselves. */
 
+import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
+import ts from 'typescript'
 import { expect, test } from 'vitest'
+import { recipeFile } from '../support/manual/printed.ts'
 import { readSourceApi } from './support/api.ts'
 import { withExcerpts } from './support/excerpts.ts'
 import { ROOT } from './support/project.ts'
@@ -16,6 +19,26 @@ test.each([...pages.keys()])('the tables and recipes of %s are current: npm run 
   await expect(withExcerpts(withTables(page, pages.get(page) as string, tables))).toMatchFileSnapshot(
     join(ROOT, page),
   )
+})
+
+test("the demos' copies of saved-chat.ts are current: npm run docs", async () => {
+  const header = '// Generated from examples/recipes/ai-sdk/saved-chat.ts by `npm run docs`.'
+  const copy = recipeFile('ai-sdk/saved-chat.ts').replace(/.*/, header)
+  await expect(copy).toMatchFileSnapshot(join(ROOT, 'examples/next/lib/saved-chat.ts'))
+
+  // Node 20 runs no TypeScript. The compiler would drop blank lines, but keeps comments.
+  const compilerOptions = { target: ts.ScriptTarget.ESNext }
+  const { outputText } = ts.transpileModule(copy.replace(/\n(?=\n)/g, '\n// blank'), { compilerOptions })
+  const biome = [
+    join(ROOT, 'node_modules/@biomejs/biome/bin/biome'),
+    'format',
+    '--stdin-file-path=saved-chat.mjs',
+  ]
+  const script = execFileSync(process.execPath, biome, {
+    cwd: ROOT,
+    input: outputText.replaceAll('// blank', ''),
+  })
+  await expect(`${script}`).toMatchFileSnapshot(join(ROOT, 'examples/chat/saved-chat.mjs'))
 })
 
 test('every option is in a table', () => {

@@ -66,13 +66,13 @@ function Chat({ id, saved }) {
       if (!hasActed.current) setMessages(latest)
     }
     joined
-      // A question sent before this load could erase the last answer, so Send waits for it, unless it stalls.
+      // A question would cancel this load, and the page could lack the last answer, so Send waits for it, unless it stalls.
       .then(() => Promise.race([refresh(), new Promise((resolve) => setTimeout(resolve, 10_000))]))
       .finally(() => setIsJoining(false))
       .catch(console.warn)
   }, [id, saved, resumeStream, sendMessage, setMessages])
   const isAnswering = status === 'submitted' || status === 'streaming'
-  // A message sent during a response would save the page's partial copy of it.
+  // A message sent during a response would be answered without that response.
   const canSend = !isJoining && !isAnswering
   return (
     <main className="chat">

@@ -12,11 +12,11 @@ export const database = singleton('database', () => {
   return database
 })
 
-export function loadMessages(user: string, id: string): UIMessage[] {
+export async function loadMessages(user: string, id: string): Promise<UIMessage[]> {
   const row = database().prepare('SELECT messages FROM chats WHERE user = ? AND id = ?').get(user, id)
   return row ? JSON.parse((row as { messages: string }).messages) : []
 }
 
-export function saveMessages(user: string, id: string, messages: UIMessage[]): void {
+export async function saveMessages(user: string, id: string, messages: UIMessage[]): Promise<void> {
   database().prepare('REPLACE INTO chats VALUES (?, ?, ?)').run(user, id, JSON.stringify(messages))
 }

@@ -1,27 +1,24 @@
-import {
-  convertToModelMessages,
-  createUIMessageStreamResponse,
-  generateId,
-  safeValidateUIMessages,
-  streamText,
-  toUIMessageStream,
-} from 'ai'
+import { createUIMessageStreamResponse, streamText, toUIMessageStream } from 'ai'
 import type { EventBus } from 'resumable-bus'
 import type { Events } from './activity'
-import { saveMessages } from './database'
+import { loadMessages, saveMessages } from './database'
 import { createModel } from './model'
+import { beginTurn } from './saved-chat'
 
 /** An ordinary AI SDK handler. `resumable` calls it once per message. */
 export async function respond(request: Request, user: string, bus: EventBus<Events>): Promise<Response> {
   const body = await request.json().catch(() => undefined)
-  const parsed = await safeValidateUIMessages({ messages: body?.messages })
-  if (!parsed.success || typeof body.id !== 'string') return new Response('Invalid chat.', { status: 400 })
+  if (typeof body?.id !== 'string') return new Response('Invalid chat.', { status: 400 })
+  const turn = await beginTurn(JSON.stringify([user, body.id]), body, {
+    load: () => loadMessages(user, body.id),
+    save: (_, messages) => saveMessages(user, body.id, messages),
+  })
+  if (turn instanceof Response) return turn
 
-  saveMessages(user, body.id, parsed.data)
   bus.publish({ type: 'called' })
   const result = streamText({
     model: createModel(),
-    messages: await convertToModelMessages(parsed.data),
+    messages: turn.prompt,
     abortSignal: request.signal,
     onChunk({ chunk }) {
       if (chunk.type === 'text-delta') bus.publish({ type: 'word' })
@@ -29,10 +26,9 @@ export async function respond(request: Request, user: string, bus: EventBus<Even
   })
   const stream = toUIMessageStream({
     stream: result.stream,
-    originalMessages: parsed.data,
-    generateMessageId: generateId,
-    onEnd({ messages }) {
-      saveMessages(user, body.id, messages)
+    originalMessages: turn.originalMessages,
+    async onEnd(end) {
+      await turn.onEnd(end)
       bus.publish({ type: request.signal.aborted ? 'stopped' : 'completed' })
     },
   })

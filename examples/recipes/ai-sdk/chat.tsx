@@ -62,7 +62,7 @@ export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
         return initial // join anyway, which reports an expired login
       })
       .then(join)
-      // A question sent before this load could erase the last answer, so Send waits for it, unless it stalls.
+      // A question would cancel this load, and the page could lack the last answer, so Send waits for it, unless it stalls.
       .then(() => Promise.race([refresh(), new Promise((resolve) => setTimeout(resolve, 10_000))]))
       .finally(() => joining.current === controller && setIsJoining(false))
       .catch((error) => controller.signal.aborted || console.warn(error))

@@ -3,5 +3,5 @@ import { chat } from '@/lib/chat'
 import { ownerOf } from '@/lib/create-chat'
 
 export async function POST(request: Request) {
-  return ownerOf(request) ? chat(request) : new Response(null, { status: 401 })
+  return (await ownerOf(request)) ? chat(request) : new Response(null, { status: 401 })
 }

@@ -1,13 +1,14 @@
 // Manual: docs/reference/session.md
 import { randomUUID } from 'node:crypto'
-import { createServer, type IncomingMessage } from 'node:http'
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import { BusRegistry, type EventBus } from 'resumable-bus'
 import { connectSse } from 'resumable-bus/client'
 import { parseCursor } from 'resumable-bus/last-event-id'
 import { sseTransport } from 'resumable-bus/node'
 import { type ResumableSession, SessionRegistry } from 'resumable-bus/session'
 
-const userOf = (_req: IncomingMessage): string | undefined => 'demo' // replace with your authentication
+// Replace this with your authentication.
+const userOf = async (_req: IncomingMessage): Promise<string | undefined> => 'demo'
 const keyOf = (user: string, id: string) => JSON.stringify([user, id])
 
 const buses = new BusRegistry({ maxTotalBytes: 32 * 2 ** 20, idleMs: 0, onDiagnostic: console.warn })
@@ -15,7 +16,16 @@ const sessions = new SessionRegistry({ maxSessions: 1000, maxReplyBytes: 16 * 2 
 const open = new Map<string, { bus: EventBus; attachTimeout: NodeJS.Timeout }>()
 
 const server = createServer((req, res) => {
-  const user = userOf(req)
+  route(req, res).catch((error) => {
+    console.error(error)
+    if (res.headersSent) res.destroy()
+    else res.writeHead(503).end()
+  })
+})
+
+async function route(req: IncomingMessage, res: ServerResponse) {
+  const user = await userOf(req)
+  if (res.destroyed && req.method !== 'DELETE') return // the client left during the lookup
   if (!user) return void res.writeHead(401).end()
   if (req.method === 'POST' && sessions.size >= 1000) return void res.writeHead(503).end()
   if (req.method === 'POST') return void res.writeHead(201).end(begin(user))
@@ -32,7 +42,7 @@ const server = createServer((req, res) => {
   // A new page starts from 0.
   const attached = session.attach(transport, { lastEventId: cursor?.id ?? 0, epoch: cursor?.epoch })
   if (attached) clearTimeout(opened.attachTimeout)
-})
+}
 
 function begin(user: string): string {
   const id = randomUUID()

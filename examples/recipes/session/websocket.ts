@@ -6,16 +6,32 @@ import { formatCursor, parseCursor } from 'resumable-bus/last-event-id'
 import { type ResumableSession, SessionRegistry, wsTransport } from 'resumable-bus/session'
 import { WebSocket, WebSocketServer } from 'ws'
 
-const userOf = (_req: IncomingMessage): string | undefined => 'demo' // replace with your authentication
+// Replace this with your authentication.
+const userOf = async (_req: IncomingMessage): Promise<string | undefined> => 'demo'
 const keyOf = (user: string, id: string) => JSON.stringify([user, id])
 
 const buses = new BusRegistry({ maxTotalBytes: 32 * 2 ** 20, idleMs: 0 })
 const sessions = new SessionRegistry({ maxSessions: 1000, maxReplyBytes: 16 * 2 ** 20 })
-const server = new WebSocketServer({ port: 0, host: '127.0.0.1', maxPayload: 65_536 })
+const users = new WeakMap<IncomingMessage, string | undefined>()
+const server = new WebSocketServer({
+  port: 0,
+  host: '127.0.0.1',
+  maxPayload: 65_536,
+  // The lookup precedes the handshake, or messages that arrive during it would be lost.
+  async verifyClient({ req }, done) {
+    try {
+      users.set(req, await userOf(req))
+    } catch (error) {
+      console.error(error)
+      return done(false, 503)
+    }
+    done(true) // a browser cannot see a 401, so a visitor gets a close code instead
+  },
+})
 
 server.on('connection', (socket, req) => {
   socket.on('error', console.warn)
-  const user = userOf(req)
+  const user = users.get(req)
   if (!user) return socket.close(4000, 'unauthorized')
   const query = new URL(`http://host/${req.url}`).searchParams
   const id = query.get('session')

@@ -4,5 +4,5 @@ import { loadMessages } from '@/lib/database'
 
 export async function GET(_: NextRequest, { params }: RouteContext<'/api/chat/[id]'>) {
   const user = await currentUser()
-  return user ? Response.json(loadMessages(user, (await params).id)) : unauthorized()
+  return user ? Response.json(await loadMessages(user, (await params).id)) : unauthorized()
 }

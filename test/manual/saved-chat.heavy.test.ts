@@ -1,0 +1,161 @@
+/** What the AI SDK recipe saves while several tabs use one chat. */
+
+import type { UIMessage } from 'ai'
+import fc from 'fast-check'
+import { expect, test, vi } from 'vitest'
+import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
+import { until } from '../support/until.ts'
+import { chatServer, textOf } from './chat-recipe.ts'
+
+vi.setConfig({ testTimeout: PROPERTY_TIMEOUT })
+
+const steps = fc.array(
+  fc.record({
+    tab: fc.constantFrom(0, 1),
+    action: fc.constantFrom(
+      'ask',
+      'ask',
+      'pay',
+      'pay',
+      'start',
+      'stop',
+      'regenerate',
+      'regenerate one',
+      'edit',
+      'approve',
+      'approve',
+      'reload',
+    ),
+    at: fc.nat(9),
+  }),
+  { maxLength: 14, size: 'max' },
+)
+
+const isAnswered = (messages: UIMessage[], at: number) =>
+  messages[at + 1]?.role === 'assistant' && textOf(messages[at + 1] as UIMessage) !== ''
+
+test('two tabs lose an answered turn only to an edit or regeneration, and run no tool twice', () =>
+  fc.assert(
+    fc.asyncProperty(steps, async (plan) => {
+      const server = chatServer()
+      const tabs = [server.openTab(), server.openTab()]
+      /** Responses that stay in progress until their tab acts again. */
+      const inProgress: (Promise<void> | undefined)[] = []
+      for (const [number, { tab: index, action, at }] of plan.entries()) {
+        const tab = tabs[index] as (typeof tabs)[0]
+        const { chat } = tab
+        const before = server.saved()
+        if (inProgress[index]) {
+          await (action === 'stop' ? tab.stop() : server.release())
+          await inProgress[index]
+          inProgress[index] = undefined
+        }
+        const questions = chat.messages.filter(({ role }) => role === 'user')
+        const picked = questions[at % questions.length]
+        const pausing = async (sending: Promise<void>) => {
+          let isDone = false
+          inProgress[index] = sending.finally(() => (isDone = true))
+          await until(
+            () =>
+              isDone ||
+              (chat.status === 'streaming' &&
+                chat.lastMessage?.role === 'assistant' &&
+                textOf(chat.lastMessage) !== ''),
+          )
+          if (!/ slow$/.test(textOf(chat.messages.filter(({ role }) => role === 'user').at(-1) as UIMessage)))
+            await sending
+        }
+
+        /** The question whose response, or whose later turns, may go. */
+        let target: UIMessage | undefined
+        const text = `Q${number}${action === 'pay' ? ' pay' : action === 'start' ? ' slow' : ''}`
+        if (action === 'ask' || action === 'pay' || action === 'start') {
+          await pausing(chat.sendMessage({ text }))
+          expect(server.saved().map(textOf).at(-2)).toBe(text)
+          expect(chat.error).toBeUndefined()
+        } else if (action === 'approve') await tab.approve()
+        else if (action === 'reload') tabs[index] = server.openTab()
+        else if (action !== 'stop' && picked) {
+          target = action === 'regenerate' ? questions.at(-1) : picked
+          const messageId = picked.id
+          await pausing(
+            action === 'edit'
+              ? chat.sendMessage({ text, messageId })
+              : chat.regenerate(action === 'regenerate' ? {} : { messageId }),
+          )
+        }
+
+        const after = server.saved()
+        const cut = before.findIndex(({ id }) => id === target?.id)
+        for (const [position, { id, role }] of before.entries()) {
+          const mayGo =
+            cut >= 0 &&
+            (action === 'regenerate' ? cut === before.length - 2 && position === cut : position >= cut)
+          if (role !== 'user' || !isAnswered(before, position) || mayGo) continue
+          const now = after.findIndex((message) => message.id === id)
+          const [question, answer] = [position, position + 1].map((at) => textOf(before[at] as UIMessage))
+          expect(textOf(after[now] ?? ({ parts: [] } as never))).toBe(question)
+          expect(
+            textOf(after[now + 1] as UIMessage).startsWith(`${answer}`.replace(/\[approval-.*/, '')),
+          ).toBe(true)
+        }
+        expect(new Set(after.map(({ id }) => id)).size).toBe(after.length)
+        expect(new Set(server.payments).size).toBe(server.payments.length)
+      }
+      server.release()
+      await Promise.all(inProgress)
+    }),
+    runs(60),
+  ))
+
+test('tabs that ask at the same time both keep their turns', async () => {
+  const { openTab, savedText } = chatServer()
+  await Promise.all(['Q1', 'Q2'].map((text) => openTab().chat.sendMessage({ text })))
+  expect(['Q1 | A1. | Q2 | A2.', 'Q2 | A2. | Q1 | A1.']).toContain(savedText())
+})
+
+test('an approval from a second tab gets a 409 while the tool runs, and afterward', async () => {
+  const { openTab, payments, release, savedText } = chatServer()
+  await openTab().chat.sendMessage({ text: 'Q1 pay slowly' })
+  const [first, during, after] = [openTab(), openTab(), openTab()]
+  const approved = first.approve()
+  await until(() => payments.length > 0)
+  await during.approve()
+  release()
+  await approved
+  await after.approve()
+  expect([during.chat.error, after.chat.error]).toMatchObject([{ statusCode: 409 }, { statusCode: 409 }])
+  expect([payments.length, savedText()]).toEqual([1, 'Q1 pay slowly | A1.[paid]done.'])
+})
+
+test('a response that ends after its question was edited is not saved', async () => {
+  const { openTab, paused, release, savedText } = chatServer()
+  const asked = openTab().chat.sendMessage({ text: 'Q1 slow' })
+  await until(() => paused.length > 0)
+  const { chat } = openTab()
+  await chat.sendMessage({ text: 'Q2', messageId: `${chat.messages[0]?.id}` })
+  release()
+  await asked
+  expect(savedText()).toBe('Q2 | A2.')
+})
+
+test('a regeneration of a turn that another tab has dropped gets a 409', async () => {
+  const { openTab, savedText } = chatServer()
+  const old = openTab().chat
+  for (const text of ['Q1', 'Q2']) await old.sendMessage({ text })
+  await openTab().chat.sendMessage({ text: 'Q3', messageId: `${old.messages[0]?.id}` })
+  await old.regenerate()
+  expect([old.error, savedText()]).toMatchObject([{ statusCode: 409 }, 'Q3 | A3.'])
+})
+
+test('a page can delete a question that the model refused, and other messages only with overwrite', async () => {
+  const { openTab, savedText } = chatServer()
+  const { chat } = openTab()
+  for (const text of ['Q1', 'Q2 huge']) await chat.sendMessage({ text })
+  await until(() => savedText() === 'Q1 | A1. | Q2 huge')
+  chat.messages = []
+  await chat.sendMessage({ text: 'Q3' })
+  expect(savedText()).toBe('Q1 | A1. | Q3 | A3.')
+  await chat.sendMessage({ text: 'Q4' }, { body: { overwrite: true } })
+  expect(savedText()).toBe('Q3 | A3. | Q4 | A4.')
+})
