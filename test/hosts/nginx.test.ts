@@ -69,7 +69,7 @@ describe.skipIf(!hasNginx)('nginx', () => {
     { verdict: 'passed', directives: '' },
     { verdict: 'silent_gap', directives: 'proxy_set_header Last-Event-ID "";' },
     { verdict: 'silent_gap', directives: 'set $args "";' },
-    { verdict: 'hung', directives: 'proxy_ignore_headers X-Accel-Buffering;' },
+    { verdict: 'hung', directives: 'proxy_ignore_headers X-Accel-Buffering; proxy_http_version 1.0;' },
   ])(
     "gets the verdict $verdict from the testing guide's check, with $directives",
     async ({ verdict, directives }) => {

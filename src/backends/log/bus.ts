@@ -322,8 +322,8 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    * The default is the backend's last ID, even if this bus has yet to read that far. Events that this bus publishes during the call
    * are kept.
    *
-   * Projections with `storeAs` survive. The projections of this bus store their states first, and other processes get 10 s, or a
-   * shorter `timeoutMs`, to store theirs. If a stored state still needs the events, it rejects with `code: 'projection_behind'` and
+   * Projections with `storeAs` survive. The projections of this bus store their states first, and other processes get up to 10 s
+   * to store theirs, or less with a shorter `timeoutMs` or a `close()`. If a stored state still needs the events, it rejects with `code: 'projection_behind'` and
    * deletes nothing; see `force`.
    *
    * Also rejects with the codes `invalid_argument`, `bus_closed`, `read_only` and `backend_unsupported`, with a fatal error of the

@@ -113,6 +113,10 @@ describe("behind Hono's CSRF check, without an Origin", () => {
     expect([text, sent('content-type')]).toEqual([TEXT, ['application/json', null, 'application/json']])
   })
 
+  test.each([404, 425, 503, 522])('a repeat that gets a %i is retried', async (gatewayStatus) => {
+    expect((await read(checked(saying(TEXT)), [{ cutAt: 5 }, {}, { gatewayStatus }])).text).toBe(TEXT)
+  })
+
   test('a stop arrives', async () => {
     const { calls, handler } = scripted()
     const client = resumingFetch({ fetch: fetchWire(checked(resumable(handler))).fetch })

@@ -29,6 +29,8 @@ interface Command {
 const ORIGIN_HEADERS = ['authorization', 'cookie', 'host', 'proxy-authorization']
 /** Some servers refuse an empty body that claims to be JSON or gzip. */
 const BODY_HEADERS = ['content-encoding', 'content-length', 'content-type']
+/** The statuses with which they refuse it. */
+const BODY_REFUSALS = [400, 415, 422, 500]
 
 export class RunRequests {
   readonly url: string
@@ -149,7 +151,7 @@ export class RunRequests {
     reply.exchange.cut()
     const headers = { ...init.headers, 'content-type': this.#bodyType }
     const repeated = await this.#fetch({ ...init, headers }, command)
-    if (!isFromAnotherRoute(repeated)) return repeated
+    if (repeated.isOurs || !BODY_REFUSALS.includes(repeated.status)) return repeated
     // A body parser has refused the repeat before the access check, which must not hide a real 403.
     repeated.exchange.cut()
     return reply
