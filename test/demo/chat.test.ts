@@ -114,7 +114,9 @@ describeInBrowser('the page of the chat example', () => {
         .waitFor(PATIENCE)
     }
     await page.reload()
-    const turns = [0, 1, 2].map((index) => expect.stringMatching(`Question ${index}.*${LAST_WORDS}`))
+    const turns = [0, 1, 2].map((index) =>
+      expect.stringMatching(new RegExp(`Question ${index}.*${LAST_WORDS}`, 's')),
+    )
     await expect.poll(() => page.locator('.assistant').allTextContents()).toEqual(turns)
   })
 

@@ -74,10 +74,9 @@ export function chatServer() {
   const streamText = (options: object) =>
     ai.streamText({ ...options, model, tools: { pay }, stopWhen: ai.isStepCount(3), onError() {} } as never)
 
-  const { beginTurn } = evaluate<{ beginTurn(...args: unknown[]): unknown }>(
-    recipeFile('ai-sdk/saved-chat.ts'),
-    { ai },
-  )
+  const { beginTurn } = evaluate<{
+    beginTurn(...args: unknown[]): Promise<{ onEnd(end: object): Promise<void> }>
+  }>(recipeFile('ai-sdk/saved-chat.ts'), { ai })
   let stored = '[]'
   const database = {
     async load() {
@@ -131,6 +130,8 @@ export function chatServer() {
   return {
     openTab,
     saved,
+    beginTurn,
+    database,
     savedText: () => saved().map(textOf).join(' | '),
     payments,
     paused,

@@ -159,3 +159,39 @@ test('a page can delete a question that the model refused, and other messages on
   await chat.sendMessage({ text: 'Q4' }, { body: { overwrite: true } })
   expect(savedText()).toBe('Q3 | A3. | Q4 | A4.')
 })
+
+test('the retry of a failed question gets a 409 if another tab has asked since', async () => {
+  const { openTab, savedText } = chatServer()
+  const { chat } = openTab()
+  await chat.sendMessage({ text: 'Q1 huge' })
+  await until(() => savedText() === 'Q1 huge')
+  await openTab().chat.sendMessage({ text: 'Q2' })
+  await chat.sendMessage()
+  expect([chat.error, savedText()]).toMatchObject([{ statusCode: 409 }, expect.stringContaining('Q2')])
+})
+
+test('an edit that keeps its text drops the later turns', async () => {
+  const { openTab, savedText } = chatServer()
+  const { chat } = openTab()
+  for (const text of ['Q1', 'Q2']) await chat.sendMessage({ text })
+  await chat.sendMessage({ text: 'Q1', messageId: `${chat.messages[0]?.id}` })
+  expect(savedText()).toBe('Q1 | A1.')
+})
+
+test('the next question restores a response whose save was lost', async () => {
+  const { openTab, savedText, database } = chatServer()
+  const { chat } = openTab()
+  await chat.sendMessage({ text: 'Q1' })
+  const [question, response] = await database.load()
+  await database.save('', [question, { ...response, parts: [] }])
+  await chat.sendMessage({ text: 'Q2' })
+  expect(savedText()).toBe('Q1 | A1. | Q2 | A2.')
+})
+
+test('a response that has chosen its own ID is saved', async () => {
+  const { beginTurn, database, savedText } = chatServer()
+  const message = (id: string, role: string) => ({ id, role, parts: [{ type: 'text', text: id }] })
+  const { onEnd } = await beginTurn('chat', { messages: [message('Q1', 'user')] }, database)
+  await onEnd({ responseMessage: message('A1', 'assistant') })
+  expect(savedText()).toBe('Q1 | A1')
+})

@@ -4,8 +4,8 @@ import { createUIMessageStreamResponse, streamText, toUIMessageStream, type UIMe
 import { type ResumableOptions, resumable } from 'resumable-bus/fetch'
 import { beginTurn } from './saved-chat.ts'
 
-// Replace these with your session lookup and database.
-export const userOf = async (cookie?: string | null) => cookie ?? undefined
+// Replace these with your session lookup and database. Each may be async.
+export const userOf = (cookie?: string | null) => cookie ?? undefined
 export const chats = new Map<string, UIMessage[]>()
 export const load = async (name: string) => (await chats.get(name)) ?? []
 async function save(name: string, messages: UIMessage[]) {

@@ -4,6 +4,7 @@ import { convertToModelMessages, generateId, isToolUIPart, safeValidateUIMessage
 
 interface Storage {
   load(name: string): UIMessage[] | Promise<UIMessage[]>
+  /** Replaces the whole chat, including changed and empty messages. */
   save(name: string, messages: UIMessage[]): unknown
 }
 
@@ -21,30 +22,40 @@ export async function beginTurn(name: string, request: ChatRequest, { load, save
   const sent = parsed.success ? parsed.data.filter((message) => !isEmptyResponse(message)) : []
   if (sent.length === 0) return new Response('The messages are invalid.', { status: 400 })
 
-  // A response replaces only itself, so it is not saved if an edit or regeneration has dropped it.
-  const onEnd = ({ responseMessage: response }: { responseMessage: UIMessage }) =>
-    withLock(name, async () => {
-      const own = isEmptyResponse(response) ? [] : [response]
-      const messages = (await load(name)).flatMap((old) => (old.id === response.id ? own : [old]))
-      if (messages.length > 0) await save(name, messages) // unless the chat was deleted
-    })
-
   return withLock(name, async () => {
     const saved = await load(name)
     const messages = request.overwrite === true || saved.length === 0 ? sent : merge(saved, sent, request)
-    if (!messages) return new Response('This chat has changed. Reload the page.', { status: 409 })
+    if (!messages)
+      return new Response('This chat has moved on. Reload the page, or ask again.', { status: 409 })
     const prompt = await promptOf(messages)
     // An empty message holds the place of the response while it is written.
     if (messages.at(-1)?.role !== 'assistant')
       messages.push({ id: generateId(), role: 'assistant', parts: [] })
     await save(name, messages)
+    const placeId = messages.at(-1)?.id
+
+    // A response takes only its own place, so it is not saved if an edit or regeneration has dropped that.
+    const onEnd = ({ responseMessage }: { responseMessage: UIMessage }) =>
+      withLock(name, async () => {
+        const latest = await load(name)
+        const own = isEmptyResponse(responseMessage) ? [] : [responseMessage]
+        if (find(latest, placeId))
+          await save(
+            name,
+            latest.flatMap((old) => (old.id === placeId ? own : [old])),
+          )
+      })
     return { prompt, originalMessages: messages, onEnd }
   })
 }
 
 /** Returns the chat that the model continues, or undefined if the page is too far behind for its request. */
 function merge(saved: UIMessage[], sent: UIMessage[], { trigger, messageId }: ChatRequest) {
-  const chat = saved.map((message) => withToolResults(message, find(sent, message.id)))
+  const chat = saved.map((message) => {
+    const copy = find(sent, message.id)
+    // After a crash or a failed save, only the page has the response.
+    return copy && isEmptyResponse(message) ? copy : withToolResults(message, copy)
+  })
   // A page may delete questions that got no response, as after the model has refused one.
   for (const { id, role } of [...chat].reverse()) {
     if (role === 'assistant' || find(sent, id)) break
@@ -57,15 +68,17 @@ function merge(saved: UIMessage[], sent: UIMessage[], { trigger, messageId }: Ch
   if (last.role === 'assistant') {
     const parts = chat[at]?.parts
     if (!parts || at < chat.length - 1 || last.parts.length < parts.length) return undefined
-    // An approval that was saved before has already started its tool.
+    // An approval that was saved before has already started its tool. After a Stop, the user must regenerate.
     const isRunning = parts.some(
       (part, index) => stageOf(part) === APPROVED && part === saved[at]?.parts[index],
     )
     return isRunning ? undefined : chat
   }
 
-  const isEdit = messageId === last.id && trigger !== 'regenerate-message'
   const isRegeneration = trigger === 'regenerate-message'
+  // `sendMessage()` also names the last question, when it retries one that got no response.
+  const isRetry = chat[at + 1]?.role === 'user' && textOf(chat[at]) === textOf(last)
+  const isEdit = messageId === last.id && !isRegeneration && !isRetry
 
   // New questions. Earlier messages that only the page has were dropped by another tab.
   if (at < 0) {
@@ -113,6 +126,10 @@ function promptOf(messages: UIMessage[]) {
 
 function find(messages: UIMessage[], id: unknown) {
   return messages.find((message) => message.id === id)
+}
+
+function textOf(message: UIMessage | undefined) {
+  return message?.parts.map((part) => (part.type === 'text' ? part.text : part.type)).join()
 }
 
 function isEmptyResponse({ role, parts }: UIMessage) {
