@@ -18,7 +18,7 @@ const FILES_BY_LANGUAGE: Record<string, string> = { json: 'tsconfig.json', html:
 const sections = (await readFile(join(ROOT, PAGE), 'utf8')).split(/^## /m)
 const fencesOfStep = (step: number) => fencesOf(PAGE, sections[step] ?? '')
 const commandsOf = (fences: Fence[]) =>
-  fences.flatMap(({ language, text }) => (language === 'sh' ? text.split(/\n| && /) : []))
+  fences.flatMap(({ language, text }) => (language === 'sh' ? text.split(/(?<!\\)\n| && /) : []))
 
 const eventually = <Value>(read: () => Promise<Value>) => expect.poll(read, { timeout: 30_000 })
 
@@ -102,7 +102,7 @@ describeOnNode24('the tutorial', () => {
       test('streams the inbox of the caller, and refuses what the caller may not see', async () => {
         const { url } = await start()
         const [channels = '', task = ''] = commandsOf(fencesOfStep(1)).flatMap(
-          (command) => /^curl .* '(.*)'$/.exec(command)?.[1] ?? [],
+          (command) => /^curl .* '(.*)'$/s.exec(command)?.[1] ?? [],
         )
         const listen = (user: string, body: string) =>
           fetch(`${url}/events`, { method: 'POST', headers: { 'x-user': user }, body })

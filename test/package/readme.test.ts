@@ -172,6 +172,14 @@ describe('the manual', () => {
     expect(commands.filter((command) => /(^|\s)#|=~/.test(command))).toEqual([])
   })
 
+  test('keeps the code of its first pages within 110 columns, which the site shows without scrolling', () => {
+    const first = [...pages].filter(([page]) => page === 'README.md' || page.startsWith('docs/start/'))
+    const code = first.flatMap(([, text]) =>
+      [...text.matchAll(/^```.*?^```$/gms)].flatMap(([block]) => block.split('\n')),
+    )
+    expect(code.filter((line) => line.length > 110)).toEqual([])
+  })
+
   test('begins with a program that is run here', () => {
     expect(snippets.find((snippet) => snippet.page === 'README.md')?.run).not.toBe('no')
   })
@@ -185,6 +193,7 @@ describe('the manual', () => {
       options: {
         // The declarations of the frameworks are not ours to check.
         skipLibCheck: true,
+        lib: ['lib.es2022.d.ts', 'lib.dom.d.ts', 'lib.dom.iterable.d.ts'],
         allowJs: true,
         checkJs: true,
         jsx: ts.JsxEmit.ReactJSX,

@@ -9,7 +9,7 @@ import { membersOf, projectsOf } from './users.ts'
 
 const user = new URLSearchParams(location.search).get('user') ?? 'alice'
 const headers = { 'x-user': user }
-const events = connectChannels<Channels>('/events', { headers, maxRetryMs: 3000 }) // caps the backoff in an outage
+const events = connectChannels<Channels>('/events', { headers, maxRetryMs: 3000 }) // caps the backoff
 
 async function request<Result>(url: string, init?: RequestInit): Promise<Result> {
   const response = await fetch(url, { ...init, headers: { ...headers, 'content-type': 'application/json' } })
@@ -85,7 +85,7 @@ function App() {
   )
 }
 
-const client = new QueryClient({ defaultOptions: { queries: { retry: true } } }) // keep trying through an outage
+const client = new QueryClient({ defaultOptions: { queries: { retry: true } } }) // outlasts an outage
 createRoot(document.getElementById('root') as HTMLElement).render(
   <StrictMode>
     <QueryClientProvider client={client}>

@@ -10,7 +10,8 @@ pool.on('error', console.warn).on('connect', (client) => client.on('error', () =
 
 // In a real app, this is a migration.
 await pool.query(`create table if not exists tasks (
-  id uuid primary key, position serial, project text not null, title text not null, assignee text not null, unique (project, title)
+  id uuid primary key, position serial, project text not null, title text not null,
+  assignee text not null, unique (project, title)
 )`)
 
 // Buses with the same key share their events, across all processes.
