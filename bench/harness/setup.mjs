@@ -10,7 +10,9 @@ export function setUp() {
   if (outdated(`${root}/bench/node_modules/.package-lock.json`, [`${root}/bench/package-lock.json`])) {
     npm('ci', '--prefix', 'bench')
   }
-  const inputs = ['src', 'scripts', 'tsup.config.ts'].map((path) => `${root}/${path}`)
+  const inputs = ['src', 'scripts/build.mjs', 'scripts/entries.json', 'tsup.config.ts'].map(
+    (path) => `${root}/${path}`,
+  )
   if (outdated(`${root}/dist/index.js`, inputs)) npm('run', 'build')
 }
 

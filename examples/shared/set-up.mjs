@@ -41,7 +41,10 @@ const buildIsDue = () => {
   )
   return (
     built <
-    Math.max(...['src', 'scripts'].map(newestIn), ...['tsup.config.ts', 'tsconfig.json'].map(changedAt))
+    Math.max(
+      newestIn('src'),
+      ...['scripts/build.mjs', 'scripts/entries.json', 'tsup.config.ts', 'tsconfig.json'].map(changedAt),
+    )
   )
 }
 

@@ -185,7 +185,7 @@ describe('the set-up before it', () => {
   function clone({ builds = true } = {}) {
     mkdirSync(join(folder, 'src'))
     writeFileSync(join(folder, 'src', 'index.ts'), '')
-    for (const path of ['examples/live', 'examples/shared', 'scripts']) {
+    for (const path of ['examples/live', 'examples/shared', 'scripts/build.mjs']) {
       cpSync(join(root, path), join(folder, path), { recursive: true })
     }
     for (const name of ['package.json', 'package-lock.json', 'tsup.config.ts', 'tsconfig.json']) {

@@ -32,11 +32,15 @@ export default function setup(project: TestProject): () => void {
 function isBuildStale(root: string): boolean {
   const changedAt = (path: string) => statSync(join(root, path), { throwIfNoEntry: false })?.mtimeMs ?? 0
   // Folders count too: removing a file changes only its folder.
-  const sources = ['src', 'scripts'].flatMap((folder) => [
-    folder,
-    ...readdirSync(join(root, folder), { recursive: true }).map((path) => `${folder}/${path}`),
-  ])
-  const inputs = [...sources, 'tsup.config.ts', 'tsconfig.json', 'package-lock.json']
+  const sources = ['src', ...readdirSync(join(root, 'src'), { recursive: true }).map((path) => `src/${path}`)]
+  const inputs = [
+    ...sources,
+    'scripts/build.mjs',
+    'scripts/entries.json',
+    'tsup.config.ts',
+    'tsconfig.json',
+    'package-lock.json',
+  ]
   // Declarations are written last, and the examples' quick build omits them.
   return changedAt('dist/node.d.cts') < Math.max(...inputs.map(changedAt))
 }
