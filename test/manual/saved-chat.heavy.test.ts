@@ -170,12 +170,14 @@ test('the retry of a failed question gets a 409 if another tab has asked since',
   expect([chat.error, savedText()]).toMatchObject([{ statusCode: 409 }, expect.stringContaining('Q2')])
 })
 
-test('an edit that keeps its text drops the later turns', async () => {
+test('a retry gets a 409 if another tab has retried the question, and asked again', async () => {
   const { openTab, savedText } = chatServer()
   const { chat } = openTab()
-  for (const text of ['Q1', 'Q2']) await chat.sendMessage({ text })
-  await chat.sendMessage({ text: 'Q1', messageId: `${chat.messages[0]?.id}` })
-  expect(savedText()).toBe('Q1 | A1.')
+  await chat.sendMessage({ text: 'Q1' })
+  await openTab().chat.sendMessage({ text: 'Q2' })
+  chat.messages = chat.messages.slice(0, 1)
+  await chat.sendMessage()
+  expect([chat.error, savedText()]).toMatchObject([{ statusCode: 409 }, 'Q1 | A1. | Q2 | A2.'])
 })
 
 test('the next question restores a response whose save was lost', async () => {

@@ -1,6 +1,13 @@
 // Manual: docs/integrations/ai-sdk.md
 /* The server owns the saved chat. A page may be behind it, so a request only adds to the chat, unless it edits or regenerates. */
-import { convertToModelMessages, generateId, isToolUIPart, safeValidateUIMessages, type UIMessage } from 'ai'
+import {
+  convertToModelMessages,
+  generateId,
+  isDeepEqualData,
+  isToolUIPart,
+  safeValidateUIMessages,
+  type UIMessage,
+} from 'ai'
 
 interface Storage {
   load(name: string): UIMessage[] | Promise<UIMessage[]>
@@ -76,9 +83,8 @@ function merge(saved: UIMessage[], sent: UIMessage[], { trigger, messageId }: Ch
   }
 
   const isRegeneration = trigger === 'regenerate-message'
-  // `sendMessage()` also names the last question, when it retries one that got no response.
-  const isRetry = chat[at + 1]?.role === 'user' && textOf(chat[at]) === textOf(last)
-  const isEdit = messageId === last.id && !isRegeneration && !isRetry
+  // `sendMessage()` names the last question too, when it retries that. Only a change tells an edit from it.
+  const isEdit = messageId === last.id && !isRegeneration && !isDeepEqualData(chat[at]?.parts, last.parts)
 
   // New questions. Earlier messages that only the page has were dropped by another tab.
   if (at < 0) {
@@ -87,7 +93,7 @@ function merge(saved: UIMessage[], sent: UIMessage[], { trigger, messageId }: Ch
     return [...chat, ...sent.slice(previous ? sent.indexOf(previous) + 1 : 0)]
   }
 
-  // A saved question. Only a request that names its message may drop later turns.
+  // A saved question. Only an edit, or a regeneration that names its message, may drop later turns.
   const hasLaterTurns = chat.slice(at + 1).some(({ role }) => role === 'user')
   if (hasLaterTurns && !isEdit && !(isRegeneration && find(chat, messageId))) return undefined
   return isEdit ? [...chat.slice(0, at), last] : chat.slice(0, at + 1)
@@ -126,10 +132,6 @@ function promptOf(messages: UIMessage[]) {
 
 function find(messages: UIMessage[], id: unknown) {
   return messages.find((message) => message.id === id)
-}
-
-function textOf(message: UIMessage | undefined) {
-  return message?.parts.map((part) => (part.type === 'text' ? part.text : part.type)).join()
 }
 
 function isEmptyResponse({ role, parts }: UIMessage) {
