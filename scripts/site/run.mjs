@@ -5,7 +5,8 @@
  *   npm run site:build [-- --base /resumable-bus/ --outDir <folder>]
  */
 
-import { resolve } from 'node:path'
+import { existsSync, readdirSync } from 'node:fs'
+import { join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { changedAt, step } from '../../examples/shared/set-up.mjs'
@@ -19,13 +20,26 @@ const { positionals, values } = parseArgs({
 })
 const base = `/${values.base ?? ''}/`.replace(/\/+/g, '/')
 
+const outDir = values.outDir ? resolve(process.env.INIT_CWD ?? '.', values.outDir) : resolve(SITE, 'dist')
+// VitePress empties the folder. Each of its builds has this file.
+if (
+  values.outDir &&
+  existsSync(outDir) &&
+  readdirSync(outDir).length > 0 &&
+  !existsSync(join(outDir, 'hashmap.json'))
+) {
+  console.error(
+    `The build would delete the files in ${outDir}. Name an empty folder, or that of an earlier build.`,
+  )
+  process.exit(1)
+}
+
 if (changedAt('scripts/site/node_modules/.package-lock.json') < changedAt('scripts/site/package-lock.json')) {
   await step('installing the site', ['ci', '--ignore-scripts', '--prefix', 'scripts/site'])
 }
 const { build, createServer } = await import('vitepress')
 
 if (positionals[0] === 'build') {
-  const outDir = values.outDir ? resolve(process.env.INIT_CWD ?? '.', values.outDir) : resolve(SITE, 'dist')
   await build(SITE, { base, outDir })
   const dead = deadLinksIn(outDir, base)
   for (const link of dead) console.error(`dead link: ${link}`)

@@ -1,5 +1,6 @@
-/** The link check of `npm run site:build`, which CI runs on the real site. */
+/** The guards of `npm run site:build`, which CI runs on the real manual. */
 
+import { spawnSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -17,4 +18,17 @@ test('a missing page, image or anchor is a dead link, and so is a link outside t
   writeFileSync(join(folder, 'docs/index.html'), '<h1 id="top">')
   writeFileSync(join(folder, 'index.html'), `<h1 id="own">${links}<img src="missing.png">`)
   expect(deadLinksIn(folder, '/base/')).toEqual([...dead, 'missing.png'].map((link) => `index.html: ${link}`))
+})
+
+test('the build refuses a folder whose files it would delete', () => {
+  const folder = mkdtempSync(join(tmpdir(), 'resumable-bus-site-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  writeFileSync(join(folder, 'CNAME'), '')
+  const { status, stderr } = spawnSync(process.execPath, [
+    join(ROOT, 'scripts/site/run.mjs'),
+    'build',
+    '--outDir',
+    folder,
+  ])
+  expect([status, `${stderr}`]).toEqual([1, expect.stringContaining('would delete')])
 })

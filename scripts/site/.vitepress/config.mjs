@@ -3,26 +3,14 @@ import { join } from 'node:path'
 import { slug } from 'github-slugger'
 import { defineConfig } from 'vitepress'
 import { llmsText, readSidebar } from '../contents.mjs'
+import { development } from '../development.mjs'
 import { PAGES, ROOT, writePages } from '../pages.mjs'
 import { miniSearch } from '../search.mjs'
 
 const { name, description } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
 
 rmSync(PAGES, { recursive: true, force: true })
-const sources = writePages().map((file) => join(ROOT, file))
-
-const followSources = {
-  name: 'follow-sources',
-  configureServer({ watcher }) {
-    watcher.add(sources).on('change', (path) => {
-      try {
-        if (sources.includes(path)) writePages()
-      } catch (error) {
-        console.error(error.message)
-      }
-    })
-  },
-}
+writePages()
 
 export default defineConfig({
   title: name,
@@ -38,6 +26,8 @@ export default defineConfig({
     // On GitHub, braces are text.
     attrs: { disable: true },
     config(md) {
+      // Vue would drop a line break between two inline elements.
+      md.renderer.rules.softbreak = () => ' '
       for (const rule of ['text', 'code_inline']) {
         const render = md.renderer.rules[rule]
         md.renderer.rules[rule] = (...args) => render(...args).replaceAll('{{', '{<!---->{')
@@ -54,7 +44,7 @@ export default defineConfig({
     search: { provider: 'local', options: { miniSearch, detailedView: true } },
   },
   // The search index is one large chunk, which loads only when someone searches.
-  vite: { plugins: [followSources], build: { chunkSizeWarningLimit: 2000 } },
+  vite: { plugins: [development], build: { chunkSizeWarningLimit: 2000 } },
   buildEnd({ outDir, site }) {
     cpSync(PAGES, outDir, { recursive: true })
     writeFileSync(join(outDir, 'llms.txt'), llmsText(site))
