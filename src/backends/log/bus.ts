@@ -323,7 +323,7 @@ export class LogBus<Events extends EventMap<Events> = AnyEvents, Inputs extends 
    * are kept.
    *
    * Projections with `storeAs` survive. The projections of this bus store their states first, and other processes get up to 10 s
-   * to store theirs, or less with a shorter `timeoutMs` or a `close()`. If a stored state still needs the events, it rejects with `code: 'projection_behind'` and
+   * to store theirs, or less if `timeoutMs` is shorter or this bus closes. If a stored state still needs the events, it rejects with `code: 'projection_behind'` and
    * deletes nothing; see `force`.
    *
    * Also rejects with the codes `invalid_argument`, `bus_closed`, `read_only` and `backend_unsupported`, with a fatal error of the
