@@ -16,7 +16,7 @@ export const { createHandler } = evaluate<{ createHandler(bus: root.EventBus): R
 )
 
 export const { createApp } = evaluate<{ createApp(bus: root.BusLike): hono.Hono }>(
-  printedWith('integrations/own-endpoint.md', 'streamSSE').replace(/^await checkEndpoint.*/m, ''),
+  printedWith('integrations/own-endpoint.md', 'streamSSE').replace(/^await checkEndpoint.*/ms, ''),
   {
     hono,
     'hono/streaming': streaming,
