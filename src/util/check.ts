@@ -68,11 +68,17 @@ export function isThenable<T>(value: T | PromiseLike<T>): value is PromiseLike<T
   return typeof (value as PromiseLike<T> | null | undefined)?.then === 'function'
 }
 
+/** Throws a `TypeError` for a promise, whose own rejection is then ignored. */
+export function rejectPromise(value: unknown, message: string): void {
+  if (!isThenable(value)) return
+  Promise.resolve(value).catch(() => {})
+  throw invalidArgument(message)
+}
+
 /** Returns whether a filter accepted an event. Throws a `TypeError` for a promise, which would let every event through. */
 export function checkVerdict(verdict: unknown): boolean {
-  if (!isThenable(verdict)) return Boolean(verdict)
-  Promise.resolve(verdict).catch(() => {})
-  throw invalidArgument('filter must be synchronous, but it returned a promise')
+  rejectPromise(verdict, 'filter must be synchronous, but it returned a promise')
+  return Boolean(verdict)
 }
 
 /** Throws a `TypeError` if one of these options is set. For options that it would be unsafe to ignore. */

@@ -1,7 +1,7 @@
 /* A state together with the last event in it: what a client needs to resume from there. */
 
 import { cursorText, readCursor } from '../../protocol/cursor.ts'
-import { isThenable } from '../../util/check.ts'
+import { rejectPromise } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'
 
 /**
@@ -54,9 +54,6 @@ export function checkSnapshot<State>(given: Snapshot<State>, defaultEpoch: strin
     throw invalidArgument('a snapshot must be { data, lastEventId, epoch? }')
   }
   // JSON would turn it into an empty state.
-  if (isThenable(data)) {
-    Promise.resolve(data).catch(() => {})
-    throw invalidArgument("a snapshot's data is a promise. Await it first")
-  }
+  rejectPromise(data, "a snapshot's data is a promise. Await it first")
   return { data, lastEventId: cursor.id, epoch: cursor.epoch }
 }
