@@ -138,6 +138,44 @@ describeOnNode24('the tutorial', () => {
         expect(await post(url, 'alice', 'budget', { title: 'Leak', assignee: 'bob' })).toBe(400)
         expect(await post(url, 'alice', 'website', { title: ' ', assignee: 'bob' })).toBe(400)
       })
+
+      test('refuses a visitor and outlives a failed lookup, when the lookups are async', async () => {
+        const { directory } = project()
+        const lookups = `import { setImmediate } from 'node:timers/promises'
+          import * as users from './users.ts'
+          const failing = (outage, read) => async (key) => {
+            await setImmediate()
+            if (key === outage) throw new Error('the database is down')
+            return read(key)
+          }
+          export const login = failing('no-sessions', (user) => user)
+          export const projectsOf = failing('no-permissions', users.projectsOf)
+          export const membersOf = failing('budget', users.membersOf)`
+        const source = (await readFile(join(directory, 'server.ts'), 'utf8'))
+          .replace(/import \{ (.*) \} from '.\/users.ts'/, "import { login, $1 } from './lookups.mjs'")
+          .replace(/^const userOf = .*/m, "const userOf = (req: Request) => login(req.get('x-user'))")
+        await writeFile(join(directory, 'lookups.mjs'), lookups)
+        await writeFile(join(directory, 'async-server.ts'), source)
+        onTestFinished(() => rm(join(directory, 'async-server.ts')))
+        const { url } = await serve(directory, ['async-server.ts'])
+
+        async function statusesOf(user: string): Promise<number[]> {
+          const headers = { 'x-user': user }
+          const events = await fetch(`${url}/events`, { method: 'POST', headers, body: '[["inbox"]]' })
+          await events.body?.cancel()
+          const tasks = await fetch(`${url}/projects/website/tasks`, { headers })
+          return [
+            events.status,
+            tasks.status,
+            await post(url, user, 'website', { title: 'A', assignee: 'bob' }),
+          ]
+        }
+        expect(await statusesOf('')).toEqual([401, 403, 403])
+        expect(await statusesOf('no-sessions')).toEqual([500, 500, 500])
+        expect(await statusesOf('no-permissions')).toEqual([500, 500, 500])
+        expect(await post(url, 'alice', 'budget', { title: 'A', assignee: 'alice' })).toBe(500)
+        expect(await statusesOf('bob')).toEqual([200, 200, 201])
+      })
     })
 
     describe('step 2', () => {
