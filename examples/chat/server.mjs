@@ -1,7 +1,7 @@
 /** The chat's server: one handler behind `resumable`, the messages so far, and a door for the Cut button. Loopback only. */
 import { createServer } from 'node:http'
 import { fileURLToPath } from 'node:url'
-import { createUIMessageStreamResponse, isStepCount, streamText, toUIMessageStream } from 'ai'
+import { createUIMessageStreamResponse, generateId, isStepCount, streamText, toUIMessageStream } from 'ai'
 import { build } from 'esbuild'
 import { Hono } from 'hono'
 import { resumable } from 'resumable-bus/fetch'
@@ -68,6 +68,7 @@ function chatApp() {
       const stream = toUIMessageStream({
         stream: result.stream,
         originalMessages: turn.originalMessages,
+        generateMessageId: generateId,
         messageMetadata: ({ part }) => (part.type === 'start' ? { run } : undefined),
         onEnd: turn.onEnd,
       })

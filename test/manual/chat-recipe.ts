@@ -16,11 +16,28 @@ export const textOf = ({ parts }: ai.UIMessage): string =>
     )
     .join('')
 
+/** What a database has after `save`. */
+export const SAVES = {
+  'replaces the chat': (messages) => messages,
+  'skips empty messages': (messages) => messages.filter((message) => textOf(message) !== ''),
+  'drops step markers': (messages) =>
+    messages.map((message) => ({
+      ...message,
+      parts: message.parts.filter(({ type }) => type !== 'step-start'),
+    })),
+  'only inserts': (messages, rows) => [
+    ...rows,
+    ...messages.filter(({ id }) => rows.every((row) => row.id !== id)),
+  ],
+} satisfies Record<string, (messages: ai.UIMessage[], rows: ai.UIMessage[]) => ai.UIMessage[]>
+
 /**
- * The model responds to `Q1` with `A1.`. It pauses before the period for `Q1 slow`, asks to call its tool for `Q1 pay`, and fails for `Q1 huge`.
+ * The model responds to `Q1` with `A1.`. It pauses before the period for `Q1 slow` and before any text for `Q1 late`,
+ * asks to call its tool for `Q1 pay`, and fails for `Q1 huge`.
  * The tool of `Q1 pay slowly` pauses too. `release` ends all pauses.
+ * If such a slow or late question is asked again, the model responds with `A1'.` at once.
  */
-export function chatServer() {
+export function chatServer({ save = 'replaces the chat' as keyof typeof SAVES, hasOwnIds = false } = {}) {
   const paused: (() => void)[] = []
   const pause = (signal?: AbortSignal) =>
     new Promise<void>((resolve) => {
@@ -28,13 +45,20 @@ export function chatServer() {
       signal?.addEventListener('abort', () => resolve())
     })
   const payments: string[] = []
+  const questions: string[] = []
   let calls = 0
+  let roles: string[] = []
 
   async function* respond(question: string, signal?: AbortSignal) {
     const [name = '', mode, pace] = question.split(' ')
+    const repeats =
+      mode === 'slow' || mode === 'late' ? questions.filter((asked) => asked === question).length : 0
+    questions.push(question)
     yield { type: 'text-start', id: 't' }
-    yield { type: 'text-delta', id: 't', delta: name.replace('Q', 'A') }
-    if (mode === 'slow') await pause(signal)
+    if (mode === 'late' && repeats === 0) await pause(signal)
+    signal?.throwIfAborted()
+    yield { type: 'text-delta', id: 't', delta: name.replace('Q', 'A') + "'".repeat(repeats) }
+    if (mode === 'slow' && repeats === 0) await pause(signal)
     signal?.throwIfAborted()
     yield { type: 'text-delta', id: 't', delta: '.' }
     yield { type: 'text-end', id: 't' }
@@ -51,6 +75,7 @@ export function chatServer() {
     async doStream({ prompt, abortSignal }) {
       if (JSON.stringify(prompt).includes('huge')) throw new Error('the prompt is too long')
       const last = prompt.at(-1)
+      roles = prompt.map(({ role }) => role)
       const parts = respond(
         last?.role === 'user' ? (last.content.at(-1) as { text: string }).text : 'done',
         abortSignal,
@@ -74,33 +99,59 @@ export function chatServer() {
   const streamText = (options: object) =>
     ai.streamText({ ...options, model, tools: { pay }, stopWhen: ai.isStepCount(3), onError() {} } as never)
 
-  const { beginTurn } = evaluate<{
-    beginTurn(...args: unknown[]): Promise<{ onEnd(end: object): Promise<void> }>
-  }>(recipeFile('ai-sdk/saved-chat.ts'), { ai })
+  const toUIMessageStream = (options: Required<Parameters<typeof ai.toUIMessageStream>[0]>) =>
+    ai.createUIMessageStream({
+      originalMessages: options.originalMessages,
+      onEnd: options.onEnd,
+      execute({ writer }) {
+        writer.write({ type: 'start', messageId: `own${++calls}` })
+        writer.merge(ai.toUIMessageStream({ stream: options.stream, sendStart: false }))
+      },
+    })
+
   let stored = '[]'
+  const saved = (): ai.UIMessage[] => JSON.parse(stored)
   const database = {
+    /** Makes the next save after a response fail. */
+    losesResponse: false,
     async load() {
-      const messages = JSON.parse(stored)
+      const messages = saved()
       await settle(1)
       return messages
     },
     async save(_: string, messages: ai.UIMessage[]) {
       await settle(1)
-      stored = JSON.stringify(messages)
+      if (database.losesResponse && textOf(messages.at(-1) as ai.UIMessage).endsWith('.')) {
+        database.losesResponse = false
+        throw new Error('the database is down')
+      }
+      stored = JSON.stringify(SAVES[save](messages, saved()))
     },
   }
-  const { createChat } = evaluate<{ createChat(): fetchModule.Resumable<[]> }>(
-    recipeFile('ai-sdk/create-chat.ts'),
-    {
-      ai: { ...ai, streamText },
-      'resumable-bus/fetch': fetchModule,
-      './saved-chat.ts': { beginTurn: (name: string, body: object) => beginTurn(name, body, database) },
-    },
-  )
-  const route = createChat()
-  const saved = (): ai.UIMessage[] => JSON.parse(stored)
 
-  function openTab() {
+  const locks = new Map()
+  /** Processes share only the database and its locks. */
+  function startProcess() {
+    const { beginTurn } = evaluate<{ beginTurn(...args: unknown[]): unknown }>(
+      recipeFile('ai-sdk/saved-chat.ts').replace(/^const locks = .*/m, "import { locks } from 'database'"),
+      { ai, database: { locks } },
+    )
+    const { createChat } = evaluate<{ createChat(options: object): fetchModule.Resumable<[]> }>(
+      recipeFile('ai-sdk/create-chat.ts'),
+      {
+        ai: { ...ai, streamText, ...(hasOwnIds && { toUIMessageStream }) },
+        'resumable-bus/fetch': fetchModule,
+        './saved-chat.ts': {
+          beginTurn: (name: string, body: object) =>
+            beginTurn(name, body, { load: database.load, save: database.save }),
+        },
+      },
+    )
+    return createChat({ onError() {} })
+  }
+  const firstProcess = startProcess()
+
+  function openTab(route = firstProcess) {
     const chatFetch = fetchModule.resumingFetch({
       onAbort: 'detach',
       assumeResumable: true,
@@ -130,9 +181,10 @@ export function chatServer() {
   return {
     openTab,
     saved,
-    beginTurn,
+    startProcess,
     database,
     savedText: () => saved().map(textOf).join(' | '),
+    promptRoles: () => roles.join(' '),
     payments,
     paused,
     release: () => paused.splice(0).forEach((resume) => void resume()),

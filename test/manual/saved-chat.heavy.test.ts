@@ -2,10 +2,10 @@
 
 import type { UIMessage } from 'ai'
 import fc from 'fast-check'
-import { expect, test, vi } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
-import { until } from '../support/until.ts'
-import { chatServer, textOf } from './chat-recipe.ts'
+import { settle, until } from '../support/until.ts'
+import { chatServer, SAVES, textOf } from './chat-recipe.ts'
 
 vi.setConfig({ testTimeout: PROPERTY_TIMEOUT })
 
@@ -34,11 +34,17 @@ const steps = fc.array(
 const isAnswered = (messages: UIMessage[], at: number) =>
   messages[at + 1]?.role === 'assistant' && textOf(messages[at + 1] as UIMessage) !== ''
 
+const setups = fc.record({
+  save: fc.constantFrom('replaces the chat', 'skips empty messages', 'drops step markers'),
+  processes: fc.constantFrom(1, 2),
+})
+
 test('two tabs lose an answered turn only to an edit or regeneration, and run no tool twice', () =>
   fc.assert(
-    fc.asyncProperty(steps, async (plan) => {
-      const server = chatServer()
-      const tabs = [server.openTab(), server.openTab()]
+    fc.asyncProperty(setups, steps, async ({ save, processes }, plan) => {
+      const server = chatServer({ save })
+      const routes = [undefined, processes === 2 ? server.startProcess() : undefined]
+      const tabs = routes.map((route) => server.openTab(route))
       /** Responses that stay in progress until their tab acts again. */
       const inProgress: (Promise<void> | undefined)[] = []
       for (const [number, { tab: index, action, at }] of plan.entries()) {
@@ -71,10 +77,15 @@ test('two tabs lose an answered turn only to an edit or regeneration, and run no
         const text = `Q${number}${action === 'pay' ? ' pay' : action === 'start' ? ' slow' : ''}`
         if (action === 'ask' || action === 'pay' || action === 'start') {
           await pausing(chat.sendMessage({ text }))
-          expect(server.saved().map(textOf).at(-2)).toBe(text)
+          expect(
+            server
+              .saved()
+              .map(textOf)
+              .at(action === 'start' ? -1 : -2),
+          ).toBe(text)
           expect(chat.error).toBeUndefined()
         } else if (action === 'approve') await tab.approve()
-        else if (action === 'reload') tabs[index] = server.openTab()
+        else if (action === 'reload') tabs[index] = server.openTab(routes[index])
         else if (action !== 'stop' && picked) {
           target = action === 'regenerate' ? questions.at(-1) : picked
           const messageId = picked.id
@@ -100,6 +111,7 @@ test('two tabs lose an answered turn only to an edit or regeneration, and run no
           ).toBe(true)
         }
         expect(new Set(after.map(({ id }) => id)).size).toBe(after.length)
+        expect(after.map(({ role }) => role).join(' ')).not.toContain('assistant assistant')
         expect(new Set(server.payments).size).toBe(server.payments.length)
       }
       server.release()
@@ -128,15 +140,111 @@ test('an approval from a second tab gets a 409 while the tool runs, and afterwar
   expect([payments.length, savedText()]).toEqual([1, 'Q1 pay slowly | A1.[paid]done.'])
 })
 
-test('a response that ends after its question was edited is not saved', async () => {
+describe.each(['the same process', 'another process'])('while a response runs, a tab on %s', (where) => {
+  async function startResponse() {
+    const server = chatServer()
+    const open = () => server.openTab(where === 'another process' ? server.startProcess() : undefined).chat
+    const oldTab = open()
+    const asked = server.openTab().chat.sendMessage({ text: 'Q1 slow' })
+    await until(() => server.paused.length > 0)
+    async function finish() {
+      server.release()
+      await asked
+      return server.savedText()
+    }
+    return { oldTab, newTab: open(), finish }
+  }
+
+  test('that has not seen the question keeps its turn', async () => {
+    const { oldTab, finish } = await startResponse()
+    await oldTab.sendMessage({ text: 'Q2' })
+    expect(await finish()).toBe('Q1 slow | A1. | Q2 | A2.')
+  })
+
+  test('replaces it by an edit', async () => {
+    const { newTab, finish } = await startResponse()
+    await newTab.sendMessage({ text: 'Q2', messageId: `${newTab.messages[0]?.id}` })
+    expect(await finish()).toBe('Q2 | A2.')
+  })
+
+  test('drops it with overwrite', async () => {
+    const { oldTab, finish } = await startResponse()
+    await oldTab.sendMessage({ text: 'Q2' }, { body: { overwrite: true } })
+    expect(await finish()).toBe('Q2 | A2.')
+  })
+})
+
+test('a response that ends after its regeneration is not saved', async () => {
   const { openTab, paused, release, savedText } = chatServer()
   const asked = openTab().chat.sendMessage({ text: 'Q1 slow' })
   await until(() => paused.length > 0)
-  const { chat } = openTab()
-  await chat.sendMessage({ text: 'Q2', messageId: `${chat.messages[0]?.id}` })
+  await openTab().chat.regenerate()
   release()
   await asked
-  expect(savedText()).toBe('Q2 | A2.')
+  expect(savedText()).toBe("Q1 slow | A1'.")
+})
+
+test('an empty response does not replace its regeneration from another process', async () => {
+  const { openTab, startProcess, paused, savedText } = chatServer()
+  const tab = openTab()
+  void tab.chat.sendMessage({ text: 'Q1 late' })
+  await until(() => paused.length > 0 && tab.chat.messages.length === 2)
+  await openTab(startProcess()).chat.regenerate()
+  await tab.stop()
+  await settle(20)
+  expect(savedText()).toBe("Q1 late | A1'.")
+})
+
+test('a question that was stopped before any text stays, and the model gets no empty response', async () => {
+  const { openTab, paused, savedText, promptRoles } = chatServer()
+  const tab = openTab()
+  void tab.chat.sendMessage({ text: 'Q1 late' })
+  await until(() => paused.length > 0 && tab.chat.messages.length === 2)
+  await tab.stop()
+  await until(() => savedText() === 'Q1 late | ')
+  await tab.chat.sendMessage({ text: 'Q2' })
+  expect([savedText(), promptRoles()]).toEqual(['Q1 late |  | Q2 | A2.', 'user user'])
+})
+
+test('an old tab does not restore a response that was regenerated', async () => {
+  const { openTab, savedText } = chatServer()
+  const { chat } = openTab()
+  await chat.sendMessage({ text: 'Q1' })
+  await openTab().chat.regenerate()
+  await chat.sendMessage({ text: 'Q2' })
+  expect(savedText()).toBe('Q1 | A1. | Q2 | A2.')
+})
+
+test('the model gets a response once, even if its row follows a later turn', async () => {
+  const { openTab, paused, release, promptRoles } = chatServer({ save: 'only inserts' })
+  const { chat } = openTab()
+  const asked = chat.sendMessage({ text: 'Q1 slow' })
+  await until(() => paused.length > 0)
+  await openTab().chat.sendMessage({ text: 'Q2' })
+  release()
+  await asked
+  await chat.sendMessage({ text: 'Q3' })
+  expect(promptRoles().match(/assistant/g)).toHaveLength(2)
+})
+
+test('an old tab cannot approve a call again while its response is regenerated', async () => {
+  const { openTab, database, payments } = chatServer()
+  const tab = openTab()
+  await tab.chat.sendMessage({ text: 'Q1 pay' })
+  const old = openTab()
+  await tab.approve()
+  await database.save('', (await database.load()).slice(0, 1))
+  await old.approve()
+  expect([old.chat.error, payments.length]).toMatchObject([{ statusCode: 409 }, 1])
+})
+
+test('an old tab does not restore its response to a question that was edited', async () => {
+  const { openTab, savedText } = chatServer({ save: 'skips empty messages' })
+  const { chat } = openTab()
+  await chat.sendMessage({ text: 'Q1' })
+  await openTab().chat.sendMessage({ text: 'Q2 huge', messageId: `${chat.messages[0]?.id}` })
+  await chat.sendMessage({ text: 'Q3' })
+  expect(savedText()).not.toContain('A1')
 })
 
 test('a regeneration of a turn that another tab has dropped gets a 409', async () => {
@@ -152,7 +260,7 @@ test('a page can delete a question that the model refused, and other messages on
   const { openTab, savedText } = chatServer()
   const { chat } = openTab()
   for (const text of ['Q1', 'Q2 huge']) await chat.sendMessage({ text })
-  await until(() => savedText() === 'Q1 | A1. | Q2 huge')
+  await until(() => savedText() === 'Q1 | A1. | Q2 huge | ')
   chat.messages = []
   await chat.sendMessage({ text: 'Q3' })
   expect(savedText()).toBe('Q1 | A1. | Q3 | A3.')
@@ -164,7 +272,7 @@ test('the retry of a failed question gets a 409 if another tab has asked since',
   const { openTab, savedText } = chatServer()
   const { chat } = openTab()
   await chat.sendMessage({ text: 'Q1 huge' })
-  await until(() => savedText() === 'Q1 huge')
+  await until(() => savedText() === 'Q1 huge | ')
   await openTab().chat.sendMessage({ text: 'Q2' })
   await chat.sendMessage()
   expect([chat.error, savedText()]).toMatchObject([{ statusCode: 409 }, expect.stringContaining('Q2')])
@@ -180,20 +288,48 @@ test('a retry gets a 409 if another tab has retried the question, and asked agai
   expect([chat.error, savedText()]).toMatchObject([{ statusCode: 409 }, 'Q1 | A1. | Q2 | A2.'])
 })
 
-test('the next question restores a response whose save was lost', async () => {
-  const { openTab, savedText, database } = chatServer()
-  const { chat } = openTab()
-  await chat.sendMessage({ text: 'Q1' })
-  const [question, response] = await database.load()
-  await database.save('', [question, { ...response, parts: [] }])
-  await chat.sendMessage({ text: 'Q2' })
-  expect(savedText()).toBe('Q1 | A1. | Q2 | A2.')
+describe.each(Object.keys(SAVES) as (keyof typeof SAVES)[])('with a save that %s', (save) => {
+  test.each([false, true])('each response is saved (with its own ID: %s)', async (hasOwnIds) => {
+    const { openTab, savedText } = chatServer({ save, hasOwnIds })
+    const { chat } = openTab()
+    for (const text of ['Q1', 'Q2']) await chat.sendMessage({ text })
+    expect(savedText()).toBe('Q1 | A1. | Q2 | A2.')
+  })
+
+  test.each([false, true])(
+    'the next question restores a response whose save failed (with its own ID: %s)',
+    async (hasOwnIds) => {
+      const { openTab, savedText, database } = chatServer({ save, hasOwnIds })
+      const { chat } = openTab()
+      database.losesResponse = true
+      await chat.sendMessage({ text: 'Q1' })
+      expect(savedText()).toBe('Q1')
+      await chat.sendMessage({ text: 'Q2' })
+      expect(savedText()).toBe('Q1 | A1. | Q2 | A2.')
+    },
+  )
+
+  test('the chat recovers when the page deletes a question that the model refused', async () => {
+    const { openTab, savedText } = chatServer({ save })
+    const { chat } = openTab()
+    await chat.sendMessage({ text: 'Q1 huge' })
+    await settle(10)
+    chat.messages = []
+    for (const text of ['Q2', 'Q3']) await chat.sendMessage({ text })
+    expect(savedText()).toContain('Q2 | A2. | Q3 | A3.')
+  })
 })
 
-test('a response that has chosen its own ID is saved', async () => {
-  const { beginTurn, database, savedText } = chatServer()
-  const message = (id: string, role: string) => ({ id, role, parts: [{ type: 'text', text: id }] })
-  const { onEnd } = await beginTurn('chat', { messages: [message('Q1', 'user')] }, database)
-  await onEnd({ responseMessage: message('A1', 'assistant') })
-  expect(savedText()).toBe('Q1 | A1')
-})
+test.each(['replaces the chat', 'drops step markers'] as const)(
+  'the next question restores what followed a tool call, with a save that %s',
+  async (save) => {
+    const { openTab, savedText, database } = chatServer({ save })
+    const tab = openTab()
+    await tab.chat.sendMessage({ text: 'Q1 pay' })
+    database.losesResponse = true
+    await tab.approve()
+    expect(savedText()).toBe('Q1 pay | A1.[approval-responded]')
+    for (const text of ['Q2', 'Q3']) await tab.chat.sendMessage({ text })
+    expect(savedText()).toBe('Q1 pay | A1.[paid]done. | Q2 | A2. | Q3 | A3.')
+  },
+)

@@ -1,4 +1,4 @@
-import { createUIMessageStreamResponse, streamText, toUIMessageStream } from 'ai'
+import { createUIMessageStreamResponse, generateId, streamText, toUIMessageStream } from 'ai'
 import type { EventBus } from 'resumable-bus'
 import type { Events } from './activity'
 import { loadMessages, saveMessages } from './database'
@@ -27,6 +27,7 @@ export async function respond(request: Request, user: string, bus: EventBus<Even
   const stream = toUIMessageStream({
     stream: result.stream,
     originalMessages: turn.originalMessages,
+    generateMessageId: generateId,
     async onEnd(end) {
       await turn.onEnd(end)
       bus.publish({ type: request.signal.aborted ? 'stopped' : 'completed' })

@@ -2,7 +2,6 @@
 /* The server owns the saved chat. A page may be behind it, so a request only adds to the chat, unless it edits or regenerates. */
 import {
   convertToModelMessages,
-  generateId,
   isDeepEqualData,
   isToolUIPart,
   safeValidateUIMessages,
@@ -11,7 +10,7 @@ import {
 
 interface Storage {
   load(name: string): UIMessage[] | Promise<UIMessage[]>
-  /** Replaces the whole chat, including changed and empty messages. */
+  /** Stores the whole chat, with the IDs of its messages. */
   save(name: string, messages: UIMessage[]): unknown
 }
 
@@ -34,40 +33,61 @@ export async function beginTurn(name: string, request: ChatRequest, { load, save
     const messages = request.overwrite === true || saved.length === 0 ? sent : merge(saved, sent, request)
     if (!messages)
       return new Response('This chat has moved on. Reload the page, or ask again.', { status: 409 })
-    const prompt = await promptOf(messages)
-    // An empty message holds the place of the response while it is written.
-    if (messages.at(-1)?.role !== 'assistant')
-      messages.push({ id: generateId(), role: 'assistant', parts: [] })
+    const prompt = await promptOf(messages, sent)
     await save(name, messages)
-    const placeId = messages.at(-1)?.id
-
-    // A response takes only its own place, so it is not saved if an edit or regeneration has dropped that.
-    const onEnd = ({ responseMessage }: { responseMessage: UIMessage }) =>
-      withLock(name, async () => {
-        const latest = await load(name)
-        const own = isEmptyResponse(responseMessage) ? [] : [responseMessage]
-        if (find(latest, placeId))
-          await save(
-            name,
-            latest.flatMap((old) => (old.id === placeId ? own : [old])),
-          )
-      })
-    return { prompt, originalMessages: messages, onEnd }
+    return { prompt, originalMessages: messages, onEnd: beginResponse(name, messages, { load, save }) }
   })
+}
+
+/** The latest response in progress to each message. */
+const running = new Map<string, { isReplaced: boolean }>()
+
+/** Returns the callback that saves the response to the last message, unless a later request has replaced that response. */
+function beginResponse(name: string, messages: UIMessage[], { load, save }: Storage) {
+  const last = messages.at(-1) as UIMessage
+  const key = JSON.stringify([name, last.id])
+  const earlier = running.get(key)
+  if (earlier) earlier.isReplaced = true
+  const run = { isReplaced: false }
+  running.set(key, run)
+
+  return ({ responseMessage }: { responseMessage: UIMessage }) =>
+    withLock(name, async () => {
+      if (run.isReplaced) return
+      running.delete(key)
+      const chat = withResponse(await load(name), last, responseMessage)
+      if (chat) await save(name, chat)
+    })
+}
+
+/** Returns the chat with the response to `last`, or undefined if the response no longer belongs in it. */
+function withResponse(chat: UIMessage[], last: UIMessage, response: UIMessage) {
+  const at = chat.findIndex(({ id }) => id === last.id)
+  if (at < 0) return undefined
+  const place = last.role === 'assistant' ? at : at + 1
+  const old = chat[place]
+  if (old?.role !== 'assistant') return [...chat.slice(0, place), response, ...chat.slice(place)]
+  // `running` knows only this process. Another may have answered an edit of the question.
+  const isOutdated = old.id !== response.id && !isDeepEqualData(chat[at]?.parts, last.parts)
+  if (isOutdated || isEmptyResponse(response)) return undefined
+  return chat.map((message) => (message === old ? response : message))
 }
 
 /** Returns the chat that the model continues, or undefined if the page is too far behind for its request. */
 function merge(saved: UIMessage[], sent: UIMessage[], { trigger, messageId }: ChatRequest) {
-  const chat = saved.map((message) => {
+  const chat = saved.flatMap((message, at) => {
     const copy = find(sent, message.id)
-    // After a crash or a failed save, only the page has the response.
-    return copy && isEmptyResponse(message) ? copy : withToolResults(message, copy)
+    if (!copy) return [message]
+    if (message.role === 'assistant') return [withToolResults(message, copy)]
+    // Until a response ends, or after a crash or a failed save, only the page has it.
+    const response = sent[sent.indexOf(copy) + 1]
+    const isUnsaved =
+      response?.role === 'assistant' && saved[at + 1]?.role !== 'assistant' && !find(saved, response.id)
+    return isUnsaved && isDeepEqualData(copy.parts, message.parts) ? [message, response] : [message]
   })
-  // A page may delete questions that got no response, as after the model has refused one.
-  for (const { id, role } of [...chat].reverse()) {
-    if (role === 'assistant' || find(sent, id)) break
-    chat.pop()
-  }
+  // A page may delete questions whose responses are empty, as after the model has refused one.
+  while (isEmptyResponse(chat.at(-1)) && chat.at(-2)?.role === 'user' && !find(sent, chat.at(-2)?.id))
+    chat.splice(-2)
   const last = sent.at(-1) as UIMessage
   const at = chat.findIndex(({ id }) => id === last.id)
 
@@ -75,11 +95,10 @@ function merge(saved: UIMessage[], sent: UIMessage[], { trigger, messageId }: Ch
   if (last.role === 'assistant') {
     const parts = chat[at]?.parts
     if (!parts || at < chat.length - 1 || last.parts.length < parts.length) return undefined
-    // An approval that was saved before has already started its tool. After a Stop, the user must regenerate.
-    const isRunning = parts.some(
-      (part, index) => stageOf(part) === APPROVED && part === saved[at]?.parts[index],
-    )
-    return isRunning ? undefined : chat
+    // Only a saved call that still waits may be approved. Any other may have run, even if it was stopped.
+    const waiting = find(saved, last.id)?.parts.filter((part) => stageOf(part) === WAITING) ?? []
+    const mayHaveRun = parts.some((part) => stageOf(part) === APPROVED && !findCall(waiting, part))
+    return mayHaveRun ? undefined : chat
   }
 
   const isRegeneration = trigger === 'regenerate-message'
@@ -109,21 +128,34 @@ function stageOf(part: Part) {
   return part.state === 'approval-responded' ? APPROVED : WAITING
 }
 
+function findCall(parts: Part[], call: Part | undefined) {
+  const id = call && isToolUIPart(call) ? call.toolCallId : undefined
+  return parts.filter(isToolUIPart).find(({ toolCallId }) => toolCallId === id)
+}
+
 /** A tool call only moves forward, so an old tab cannot undo its result. */
-function withToolResults(message: UIMessage, sent: UIMessage | undefined): UIMessage {
+function withToolResults(message: UIMessage, copy: UIMessage): UIMessage {
   const parts = message.parts.map((part) => {
-    if (!isToolUIPart(part)) return part
-    const newer = sent?.parts.filter(isToolUIPart).find(({ toolCallId }) => toolCallId === part.toolCallId)
+    const newer = findCall(copy.parts, part)
     if (!newer || stageOf(newer) <= stageOf(part)) return part
     const { state, approval, output, errorText } = newer
     return { ...part, state, approval, output, errorText } as Part
   })
-  return { ...message, parts }
+  // If the saved response ends with a call, only the page may have what followed it.
+  const lastCall = findCall(copy.parts, parts.at(-1))
+  const unsaved = lastCall ? copy.parts.slice(copy.parts.indexOf(lastCall) + 1) : []
+  return { ...message, parts: [...parts, ...unsaved] }
 }
 
-/** Leaves out tool calls that a later question has overtaken, since a model refuses a call without a result. */
-function promptOf(messages: UIMessage[]) {
-  const finished = messages.map((message) => {
+function promptOf(messages: UIMessage[], sent: UIMessage[]) {
+  const shown = messages.filter((message, at) => {
+    if (message.role !== 'user') return !isEmptyResponse(message)
+    // Another tab is waiting for the response to such a question, or the page has deleted it after an error.
+    const next = messages[at + 1]
+    return find(sent, message.id) || (next?.role === 'assistant' && !isEmptyResponse(next))
+  })
+  // A model refuses a call without a result, which is left if a later question has overtaken it.
+  const finished = shown.map((message) => {
     const stage = message === messages.at(-1) ? APPROVED : FINISHED
     return { ...message, parts: message.parts.filter((part) => stageOf(part) >= stage) }
   })
@@ -134,10 +166,10 @@ function find(messages: UIMessage[], id: unknown) {
   return messages.find((message) => message.id === id)
 }
 
-function isEmptyResponse({ role, parts }: UIMessage) {
+function isEmptyResponse(message: UIMessage | undefined) {
   return (
-    role === 'assistant' &&
-    parts.every((part) => part.type === 'step-start' || (part.type === 'text' && !part.text))
+    message?.role === 'assistant' &&
+    message.parts.every((part) => part.type === 'step-start' || (part.type === 'text' && !part.text))
   )
 }
 

@@ -1,6 +1,6 @@
 // create-chat.ts
 // Manual: docs/integrations/ai-sdk.md
-import { createUIMessageStreamResponse, streamText, toUIMessageStream, type UIMessage } from 'ai'
+import { createUIMessageStreamResponse, generateId, streamText, toUIMessageStream, type UIMessage } from 'ai'
 import { type ResumableOptions, resumable } from 'resumable-bus/fetch'
 import { beginTurn } from './saved-chat.ts'
 
@@ -25,7 +25,12 @@ async function respond(request: Request) {
   if (turn instanceof Response) return turn
   const { prompt, originalMessages, onEnd } = turn
   const result = streamText({ model: 'openai/gpt-5', messages: prompt, abortSignal: request.signal })
-  const stream = toUIMessageStream({ stream: result.stream, originalMessages, onEnd })
+  const stream = toUIMessageStream({
+    stream: result.stream,
+    originalMessages,
+    generateMessageId: generateId,
+    onEnd,
+  })
   return createUIMessageStreamResponse({ stream })
 }
 
