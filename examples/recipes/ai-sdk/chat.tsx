@@ -3,6 +3,7 @@ import { useChat } from '@ai-sdk/react'
 import {
   type ChatTransport,
   DefaultChatTransport,
+  lastAssistantMessageIsCompleteWithApprovalResponses,
   lastAssistantMessageIsCompleteWithToolCalls,
   type UIMessage,
 } from 'ai'
@@ -11,7 +12,7 @@ import { resumingFetch } from 'resumable-bus/fetch'
 
 const chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true })
 
-// After a client-side tool, `resumeStream()` would replace the saved message, whereas `sendMessage()` continues it.
+// After a client-side tool or an approval, `resumeStream()` can replace the saved message, whereas `sendMessage()` continues it.
 // With the metadata 'join', that call reads the current run instead of starting one.
 class JoiningTransport extends DefaultChatTransport<UIMessage> {
   override async sendMessages(options: Parameters<ChatTransport<UIMessage>['sendMessages']>[0]) {
@@ -21,7 +22,7 @@ class JoiningTransport extends DefaultChatTransport<UIMessage> {
     return run
   }
 }
-// A run that follows a tool approval continues a saved message, so joining it must not clear that message.
+// A run that follows only some of a step's approvals also continues a saved message, so joining it must not clear that message.
 const transport = new JoiningTransport({
   api: '/api/chat',
   fetch: chatFetch,
@@ -53,7 +54,8 @@ export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
       return latest
     }
     const join = (messages: UIMessage[]) =>
-      lastAssistantMessageIsCompleteWithToolCalls({ messages })
+      lastAssistantMessageIsCompleteWithToolCalls({ messages }) ||
+      lastAssistantMessageIsCompleteWithApprovalResponses({ messages })
         ? sendMessage(undefined, { metadata: 'join' })
         : resumeStream()
     refresh()
@@ -83,7 +85,7 @@ export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
       {messages.map(({ id, parts }) => (
         <p key={id}>{parts.map((part) => (part.type === 'text' ? part.text : ''))}</p>
       ))}
-      <output>{error?.message}</output>
+      <output>{error && (error.message || 'The request failed.')}</output>
       <input name="question" />
       <button type="button" disabled={!isResponding} onClick={onStop}>
         Stop
