@@ -227,6 +227,19 @@ test('the model gets a response once, even if its row follows a later turn', asy
   expect(promptRoles().match(/assistant/g)).toHaveLength(2)
 })
 
+test.each(['Q1', 'Q3'])(
+  'a regeneration that names an earlier question asks it as the page has it: %s',
+  async (text) => {
+    const { openTab, savedText } = chatServer()
+    const { chat } = openTab()
+    for (const text of ['Q1', 'Q2']) await chat.sendMessage({ text })
+    const messageId = `${chat.messages[0]?.id}`
+    chat.messages = [{ id: messageId, role: 'user', parts: [{ type: 'text', text }] }]
+    await chat.regenerate({ messageId })
+    expect(savedText()).toBe(`${text} | ${text.replace('Q', 'A')}.`)
+  },
+)
+
 test('an old tab cannot approve a call again while its response is regenerated', async () => {
   const { openTab, database, payments } = chatServer()
   const tab = openTab()

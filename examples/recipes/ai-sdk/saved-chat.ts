@@ -10,7 +10,7 @@ import {
 
 interface Storage {
   load(name: string): UIMessage[] | Promise<UIMessage[]>
-  /** Stores the whole chat, with the IDs of its messages. */
+  /** Replaces the whole chat, so that the next `load` returns these messages. */
   save(name: string, messages: UIMessage[]): unknown
 }
 
@@ -94,11 +94,11 @@ function merge(saved: UIMessage[], sent: UIMessage[], { trigger, messageId }: Ch
   // Tool results or approvals, with which the last response continues.
   if (last.role === 'assistant') {
     const parts = chat[at]?.parts
-    if (!parts || at < chat.length - 1 || last.parts.length < parts.length) return undefined
-    // Only a saved call that still waits may be approved. Any other may have run, even if it was stopped.
-    const waiting = find(saved, last.id)?.parts.filter((part) => stageOf(part) === WAITING) ?? []
-    const mayHaveRun = parts.some((part) => stageOf(part) === APPROVED && !findCall(waiting, part))
-    return mayHaveRun ? undefined : chat
+    if (!parts || at < chat.length - 1 || contentOf(last.parts).length < contentOf(parts).length)
+      return undefined
+    // An approval that was saved before has started its tool. So may one whose response a regeneration has dropped.
+    const savedParts = find(saved, last.id)?.parts ?? parts
+    return parts.some((part) => stageOf(part) === APPROVED && savedParts.includes(part)) ? undefined : chat
   }
 
   const isRegeneration = trigger === 'regenerate-message'
@@ -115,7 +115,7 @@ function merge(saved: UIMessage[], sent: UIMessage[], { trigger, messageId }: Ch
   // A saved question. Only an edit, or a regeneration that names its message, may drop later turns.
   const hasLaterTurns = chat.slice(at + 1).some(({ role }) => role === 'user')
   if (hasLaterTurns && !isEdit && !(isRegeneration && find(chat, messageId))) return undefined
-  return isEdit ? [...chat.slice(0, at), last] : chat.slice(0, at + 1)
+  return [...chat.slice(0, at), last]
 }
 
 type Part = UIMessage['parts'][number]
@@ -128,23 +128,21 @@ function stageOf(part: Part) {
   return part.state === 'approval-responded' ? APPROVED : WAITING
 }
 
-function findCall(parts: Part[], call: Part | undefined) {
-  const id = call && isToolUIPart(call) ? call.toolCallId : undefined
-  return parts.filter(isToolUIPart).find(({ toolCallId }) => toolCallId === id)
-}
-
 /** A tool call only moves forward, so an old tab cannot undo its result. */
 function withToolResults(message: UIMessage, copy: UIMessage): UIMessage {
+  // Calls are matched in order, since some providers reuse an ID in each step.
+  let rest = copy.parts
   const parts = message.parts.map((part) => {
-    const newer = findCall(copy.parts, part)
+    if (!isToolUIPart(part)) return part
+    const newer = rest.filter(isToolUIPart).find(({ toolCallId }) => toolCallId === part.toolCallId)
+    rest = newer ? rest.slice(rest.indexOf(newer) + 1) : []
     if (!newer || stageOf(newer) <= stageOf(part)) return part
     const { state, approval, output, errorText } = newer
     return { ...part, state, approval, output, errorText } as Part
   })
-  // If the saved response ends with a call, only the page may have what followed it.
-  const lastCall = findCall(copy.parts, parts.at(-1))
-  const unsaved = lastCall ? copy.parts.slice(copy.parts.indexOf(lastCall) + 1) : []
-  return { ...message, parts: [...parts, ...unsaved] }
+  // Only the page has its later calls. If the saved response ends with a call, that goes for text too.
+  const endsWithCall = parts.slice(-1).some(isToolUIPart)
+  return { ...message, parts: [...parts, ...(endsWithCall ? rest : rest.filter(isToolUIPart))] }
 }
 
 function promptOf(messages: UIMessage[], sent: UIMessage[]) {
@@ -154,23 +152,33 @@ function promptOf(messages: UIMessage[], sent: UIMessage[]) {
     const next = messages[at + 1]
     return find(sent, message.id) || (next?.role === 'assistant' && !isEmptyResponse(next))
   })
-  // A model refuses a call without a result, which is left if a later question has overtaken it.
-  const finished = shown.map((message) => {
-    const stage = message === messages.at(-1) ? APPROVED : FINISHED
-    return { ...message, parts: message.parts.filter((part) => stageOf(part) >= stage) }
-  })
-  return convertToModelMessages(finished)
+  return convertToModelMessages(
+    shown.map((message) => ({
+      ...message,
+      parts: message.parts.flatMap((part) => promptParts(part, message === messages.at(-1))),
+    })),
+  )
+}
+
+/** A model refuses a call without a result, such as one that a later question has overtaken. */
+function promptParts(part: Part, isInLastMessage: boolean): Part[] {
+  if (!isToolUIPart(part) || stageOf(part) === FINISHED) return [part]
+  if (isInLastMessage) return stageOf(part) === APPROVED || part.providerExecuted ? [part] : []
+  if (stageOf(part) === WAITING) return []
+  const unknown = { state: 'output-error', errorText: 'The call was interrupted, and may have run.' }
+  return [{ ...part, ...(part.approval?.approved ? unknown : { state: 'output-denied' }) } as Part]
 }
 
 function find(messages: UIMessage[], id: unknown) {
   return messages.find((message) => message.id === id)
 }
 
+function contentOf(parts: Part[]) {
+  return parts.filter((part) => part.type !== 'step-start' && !('text' in part && !part.text))
+}
+
 function isEmptyResponse(message: UIMessage | undefined) {
-  return (
-    message?.role === 'assistant' &&
-    message.parts.every((part) => part.type === 'step-start' || (part.type === 'text' && !part.text))
-  )
+  return message?.role === 'assistant' && contentOf(message.parts).length === 0
 }
 
 const locks = new Map<string, Promise<unknown>>()

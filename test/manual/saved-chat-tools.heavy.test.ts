@@ -1,0 +1,72 @@
+/** Which tool calls the AI SDK recipe takes from a page, and which the model gets. */
+
+import * as ai from 'ai'
+import { expect, test } from 'vitest'
+import { evaluate, recipeFile } from '../support/manual/printed.ts'
+
+const { beginTurn } = evaluate<{
+  beginTurn(...args: unknown[]): Promise<Response | { prompt: ai.ModelMessage[] }>
+}>(recipeFile('ai-sdk/saved-chat.ts'), { ai })
+
+const text = (text: string) => ({ type: 'text', text })
+const question = (id: string) => ({ id, role: 'user', parts: [text(id)] })
+const call = (name: string, rest: object) => ({ type: `tool-${name}`, toolCallId: name, input: {}, ...rest })
+const waiting = (name: string, rest = {}) => call(name, { state: 'input-available', ...rest })
+const finished = (name: string, rest = {}) => call(name, { state: 'output-available', output: 'ok', ...rest })
+const requested = call('pay', { state: 'approval-requested', approval: { id: 'a' } })
+const responded = (approved: boolean) =>
+  call('pay', { state: 'approval-responded', approval: { id: 'a', approved } })
+const REUSED = { toolCallId: 'call_0' }
+
+/** Sends the page's copy of a saved response, and returns the parts of the prompt or the error status. */
+async function send(saved: object[], copy: object[], ...later: object[]) {
+  const chat = (parts: object[]) => [question('Q1'), { id: 'A1', role: 'assistant', parts }]
+  const turn = await beginTurn(
+    'chat',
+    { messages: [...chat(copy), ...later] },
+    { load: () => chat(saved), save() {} },
+  )
+  if (turn instanceof Response) return turn.status
+  return turn.prompt
+    .flatMap(({ content }) => content as { type: string; text?: string; toolName?: string }[])
+    .map(({ type, text, toolName }) => text ?? (toolName ? `${type}:${toolName}` : type))
+    .join(' ')
+}
+
+test('a page can retry a step that failed before it had content', async () => {
+  const saved = [finished('look'), { type: 'step-start' }, text('')]
+  expect(await send(saved, [finished('look')])).toMatch(/^Q1 tool-call:look tool-result:look/)
+})
+
+test('a page that lacks the end of a response cannot continue it', async () => {
+  expect(await send([finished('look'), text('done')], [finished('look')])).toBe(409)
+})
+
+test('calls that reuse an ID get their own results, and are not repeated', async () => {
+  const first = [finished('look', REUSED), { type: 'step-start' }]
+  expect(await send([...first, waiting('locate', REUSED)], [...first, finished('locate', REUSED)])).toBe(
+    'Q1 tool-call:look tool-result:look tool-call:locate tool-result:locate',
+  )
+})
+
+test('a result or approval reaches the model even if only the text of its response was saved', async () => {
+  expect(await send([text('A1')], [text('A1'), finished('locate')])).toBe(
+    'Q1 A1 tool-call:locate tool-result:locate',
+  )
+  expect(await send([text('A1')], [text('A1'), responded(true)])).toContain('tool-approval-response')
+})
+
+test("the model gets its provider's call that waits for a client-side tool", async () => {
+  const code = waiting('code', { providerExecuted: true })
+  expect(await send([code, waiting('locate')], [code, finished('locate')])).toBe(
+    'Q1 tool-call:code tool-call:locate tool-result:locate',
+  )
+})
+
+test.each([false, true])('a later question gives a call a result (approved: %s)', async (approved) => {
+  expect(await send([requested], [responded(approved)], question('Q2'))).toMatch(/tool-result:pay Q2$/)
+})
+
+test('a later question leaves out a call that still waits', async () => {
+  expect(await send([requested], [requested], question('Q2'))).toBe('Q1 Q2')
+})
