@@ -6,7 +6,9 @@ import { convertToModelMessages, isDeepEqualData, isToolUIPart, safeValidateUIMe
 export async function beginTurn(name, request, { load, save }) {
   const parsed = await safeValidateUIMessages({ messages: request.messages })
   const sent = parsed.success ? parsed.data.filter((message) => !isEmptyResponse(message)) : []
-  if (sent.length === 0) return new Response('The messages are invalid.', { status: 400 })
+  const last = sent.at(-1)
+  if (!last || find(sent, last.id) !== last)
+    return new Response('The messages are invalid, or repeat an ID.', { status: 400 })
 
   return withLock(name, async () => {
     const saved = await load(name)
@@ -74,8 +76,7 @@ function merge(saved, sent, { trigger, messageId }) {
   // Tool results or approvals, with which the last response continues.
   if (last.role === 'assistant') {
     const parts = chat[at]?.parts
-    if (!parts || at < chat.length - 1 || contentOf(last.parts).length < contentOf(parts).length)
-      return undefined
+    if (!parts || at < chat.length - 1 || !hasAllParts(last.parts, parts)) return undefined
     // An approval that was saved before has started its tool. So may one whose response a regeneration has dropped.
     const savedParts = find(saved, last.id)?.parts ?? parts
     return parts.some((part) => stageOf(part) === APPROVED && savedParts.includes(part)) ? undefined : chat
@@ -123,6 +124,15 @@ function withToolResults(message, copy) {
   return { ...message, parts: [...parts, ...(endsWithCall ? rest : rest.filter(isToolUIPart))] }
 }
 
+/** A page lacks parts if it is behind, and has other calls if another tab has also continued the response. */
+function hasAllParts(copy, parts) {
+  const calls = copy.filter(isToolUIPart).map(({ toolCallId }) => toolCallId)
+  return (
+    contentOf(copy).length >= contentOf(parts).length &&
+    parts.filter(isToolUIPart).every(({ toolCallId }) => calls.includes(toolCallId))
+  )
+}
+
 function promptOf(messages, sent) {
   const shown = messages.filter((message, at) => {
     if (message.role !== 'user') return !isEmptyResponse(message)
@@ -131,17 +141,15 @@ function promptOf(messages, sent) {
     return find(sent, message.id) || (next?.role === 'assistant' && !isEmptyResponse(next))
   })
   return convertToModelMessages(
-    shown.map((message) => ({
-      ...message,
-      parts: message.parts.flatMap((part) => promptParts(part, message === messages.at(-1))),
-    })),
+    shown.map((message) =>
+      message === messages.at(-1) ? message : { ...message, parts: message.parts.flatMap(settleCall) },
+    ),
   )
 }
 
-/** A model refuses a call without a result, such as one that a later question has overtaken. */
-function promptParts(part, isInLastMessage) {
+/** A model refuses a call without a result, which remains if a later question has overtaken it. */
+function settleCall(part) {
   if (!isToolUIPart(part) || stageOf(part) === FINISHED) return [part]
-  if (isInLastMessage) return stageOf(part) === APPROVED || part.providerExecuted ? [part] : []
   if (stageOf(part) === WAITING) return []
   const unknown = { state: 'output-error', errorText: 'The call was interrupted, and may have run.' }
   return [{ ...part, ...(part.approval?.approved ? unknown : { state: 'output-denied' }) }]
@@ -152,7 +160,7 @@ function find(messages, id) {
 }
 
 function contentOf(parts) {
-  return parts.filter((part) => part.type !== 'step-start' && !('text' in part && !part.text))
+  return parts.filter((part) => part.type !== 'step-start' && !(part.type === 'text' && !part.text))
 }
 
 function isEmptyResponse(message) {

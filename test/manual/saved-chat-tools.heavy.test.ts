@@ -42,6 +42,20 @@ test('a page that lacks the end of a response cannot continue it', async () => {
   expect(await send([finished('look'), text('done')], [finished('look')])).toBe(409)
 })
 
+test('a page cannot continue a response that another tab has continued with other calls', async () => {
+  expect(await send([finished('look'), waiting('first')], [finished('look'), finished('second')])).toBe(409)
+})
+
+test('a step keeps its waiting calls, so that the model does not respond without their results', async () => {
+  expect(await send([waiting('one'), waiting('two')], [finished('one'), waiting('two')])).toContain(
+    'tool-call:two',
+  )
+})
+
+test('a question that repeats an ID is refused, since it would replace a turn', async () => {
+  expect(await send([text('A1')], [text('A1')], question('Q1'))).toBe(400)
+})
+
 test('calls that reuse an ID get their own results, and are not repeated', async () => {
   const first = [finished('look', REUSED), { type: 'step-start' }]
   expect(await send([...first, waiting('locate', REUSED)], [...first, finished('locate', REUSED)])).toBe(
