@@ -34,7 +34,7 @@ async function send(saved: object[], copy: object[], ...later: object[]) {
 }
 
 test('a page can retry a step that failed before it had content', async () => {
-  const saved = [finished('look'), { type: 'step-start' }, text('')]
+  const saved = [finished('look'), { type: 'step-start' }, { type: 'reasoning', text: '' }, text('')]
   expect(await send(saved, [finished('look')])).toMatch(/^Q1 tool-call:look tool-result:look/)
 })
 
@@ -53,7 +53,11 @@ test('a step keeps its waiting calls, so that the model does not respond without
 })
 
 test('a question that repeats an ID is refused, since it would replace a turn', async () => {
-  expect(await send([text('A1')], [text('A1')], question('Q1'))).toBe(400)
+  expect(await send([text('A1')], [text('A1')], { ...question('Q2'), id: 'Q1' })).toBe(400)
+})
+
+test('a question that is sent again unchanged is a retry', async () => {
+  expect(await send([text('A1')], [text('A1')], question('Q1'))).toBe('Q1')
 })
 
 test('calls that reuse an ID get their own results, and are not repeated', async () => {

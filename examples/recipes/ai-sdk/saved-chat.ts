@@ -25,9 +25,11 @@ interface ChatRequest {
 /** Saves what a request adds. Returns the model's prompt and the options of its UI stream, or an error response. */
 export async function beginTurn(name: string, request: ChatRequest, { load, save }: Storage) {
   const parsed = await safeValidateUIMessages({ messages: request.messages })
-  const sent = parsed.success ? parsed.data.filter((message) => !isEmptyResponse(message)) : []
-  const last = sent.at(-1)
-  if (!last || find(sent, last.id) !== last)
+  const valid = parsed.success ? parsed.data.filter((message) => !isEmptyResponse(message)) : []
+  const last = valid.at(-1)
+  // A page that retries with `sendMessage(question)` has that question twice.
+  const sent = valid.filter((message) => message === last || !isDeepEqualData(message, last))
+  if (!last || sent.find(({ id }) => id === last.id) !== last)
     return new Response('The messages are invalid, or repeat an ID.', { status: 400 })
 
   return withLock(name, async () => {
@@ -77,28 +79,31 @@ function withResponse(chat: UIMessage[], last: UIMessage, response: UIMessage) {
 
 /** Returns the chat that the model continues, or undefined if the page is too far behind for its request. */
 function merge(saved: UIMessage[], sent: UIMessage[], { trigger, messageId }: ChatRequest) {
+  const [sentAt, savedAt] = [positionsOf(sent), positionsOf(saved)]
   const chat = saved.flatMap((message, at) => {
-    const copy = find(sent, message.id)
+    const position = sentAt.get(message.id) ?? -1
+    const copy = sent[position]
     if (!copy) return [message]
     if (message.role === 'assistant') return [withToolResults(message, copy)]
     // Until a response ends, or after a crash or a failed save, only the page has it.
-    const response = sent[sent.indexOf(copy) + 1]
+    const response = sent[position + 1]
     const isUnsaved =
-      response?.role === 'assistant' && saved[at + 1]?.role !== 'assistant' && !find(saved, response.id)
+      response?.role === 'assistant' && saved[at + 1]?.role !== 'assistant' && !savedAt.has(response.id)
     return isUnsaved && isDeepEqualData(copy.parts, message.parts) ? [message, response] : [message]
   })
   // A page may delete questions whose responses are empty, as after the model has refused one.
-  while (isEmptyResponse(chat.at(-1)) && chat.at(-2)?.role === 'user' && !find(sent, chat.at(-2)?.id))
+  while (isEmptyResponse(chat.at(-1)) && chat.at(-2)?.role === 'user' && !sentAt.has(chat.at(-2)?.id))
     chat.splice(-2)
   const last = sent.at(-1) as UIMessage
-  const at = chat.findIndex(({ id }) => id === last.id)
+  const chatAt = positionsOf(chat)
+  const at = chatAt.get(last.id) ?? -1
 
   // Tool results or approvals, with which the last response continues.
   if (last.role === 'assistant') {
     const parts = chat[at]?.parts
     if (!parts || at < chat.length - 1 || !hasAllParts(last.parts, parts)) return undefined
     // An approval that was saved before has started its tool. So may one whose response a regeneration has dropped.
-    const savedParts = find(saved, last.id)?.parts ?? parts
+    const savedParts = saved.find(({ id }) => id === last.id)?.parts ?? parts
     return parts.some((part) => stageOf(part) === APPROVED && savedParts.includes(part)) ? undefined : chat
   }
 
@@ -108,14 +113,14 @@ function merge(saved: UIMessage[], sent: UIMessage[], { trigger, messageId }: Ch
 
   // New questions. Earlier messages that only the page has were dropped by another tab.
   if (at < 0) {
-    const previous = sent.filter(({ id, role }) => role === 'assistant' || find(chat, id)).at(-1)
-    if ((isEdit || isRegeneration) && previous && !find(chat, previous.id)) return undefined
+    const previous = sent.filter(({ id, role }) => role === 'assistant' || chatAt.has(id)).at(-1)
+    if ((isEdit || isRegeneration) && previous && !chatAt.has(previous.id)) return undefined
     return [...chat, ...sent.slice(previous ? sent.indexOf(previous) + 1 : 0)]
   }
 
   // A saved question. Only an edit, or a regeneration that names its message, may drop later turns.
   const hasLaterTurns = chat.slice(at + 1).some(({ role }) => role === 'user')
-  if (hasLaterTurns && !isEdit && !(isRegeneration && find(chat, messageId))) return undefined
+  if (hasLaterTurns && !isEdit && !(isRegeneration && chatAt.has(messageId))) return undefined
   return [...chat.slice(0, at), last]
 }
 
@@ -135,7 +140,9 @@ function withToolResults(message: UIMessage, copy: UIMessage): UIMessage {
   let rest = copy.parts
   const parts = message.parts.map((part) => {
     if (!isToolUIPart(part)) return part
-    const newer = rest.filter(isToolUIPart).find(({ toolCallId }) => toolCallId === part.toolCallId)
+    const newer = rest.find(
+      (call): call is typeof part => isToolUIPart(call) && call.toolCallId === part.toolCallId,
+    )
     rest = newer ? rest.slice(rest.indexOf(newer) + 1) : []
     if (!newer || stageOf(newer) <= stageOf(part)) return part
     const { state, approval, output, errorText } = newer
@@ -148,19 +155,20 @@ function withToolResults(message: UIMessage, copy: UIMessage): UIMessage {
 
 /** A page lacks parts if it is behind, and has other calls if another tab has also continued the response. */
 function hasAllParts(copy: Part[], parts: Part[]) {
-  const calls = copy.filter(isToolUIPart).map(({ toolCallId }) => toolCallId)
+  const calls = new Set(copy.filter(isToolUIPart).map(({ toolCallId }) => toolCallId))
   return (
     contentOf(copy).length >= contentOf(parts).length &&
-    parts.filter(isToolUIPart).every(({ toolCallId }) => calls.includes(toolCallId))
+    parts.filter(isToolUIPart).every(({ toolCallId }) => calls.has(toolCallId))
   )
 }
 
 function promptOf(messages: UIMessage[], sent: UIMessage[]) {
+  const sentAt = positionsOf(sent)
   const shown = messages.filter((message, at) => {
     if (message.role !== 'user') return !isEmptyResponse(message)
     // Another tab is waiting for the response to such a question, or the page has deleted it after an error.
     const next = messages[at + 1]
-    return find(sent, message.id) || (next?.role === 'assistant' && !isEmptyResponse(next))
+    return sentAt.has(message.id) || (next?.role === 'assistant' && !isEmptyResponse(next))
   })
   return convertToModelMessages(
     shown.map((message) =>
@@ -177,12 +185,12 @@ function settleCall(part: Part): Part[] {
   return [{ ...part, ...(part.approval?.approved ? unknown : { state: 'output-denied' }) } as Part]
 }
 
-function find(messages: UIMessage[], id: unknown) {
-  return messages.find((message) => message.id === id)
+function positionsOf(messages: UIMessage[]) {
+  return new Map<unknown, number>(messages.map(({ id }, at) => [id, at]))
 }
 
 function contentOf(parts: Part[]) {
-  return parts.filter((part) => part.type !== 'step-start' && !(part.type === 'text' && !part.text))
+  return parts.filter((part) => part.type !== 'step-start' && !('text' in part && !part.text))
 }
 
 function isEmptyResponse(message: UIMessage | undefined) {
