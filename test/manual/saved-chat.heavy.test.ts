@@ -346,3 +346,21 @@ test.each(['replaces the chat', 'drops step markers'] as const)(
     expect(savedText()).toBe('Q1 pay | A1.[paid]done. | Q2 | A2. | Q3 | A3.')
   },
 )
+
+test('the response to an edit is saved even if the database cannot save the edit', async () => {
+  const { openTab, savedText } = chatServer({ save: 'only inserts' })
+  const { chat } = openTab()
+  await chat.sendMessage({ text: 'Q1' })
+  await chat.sendMessage({ text: 'Q2', messageId: `${chat.messages[0]?.id}` })
+  expect(savedText()).toBe('Q1 | A1. | A2.')
+})
+
+test('a response is saved even if a replica does not have its question yet', async () => {
+  const { openTab, saved, savedText, database } = chatServer()
+  const { chat } = openTab()
+  await chat.sendMessage({ text: 'Q1' })
+  const replica = saved()
+  database.load = async () => structuredClone(replica)
+  await chat.sendMessage({ text: 'Q2' })
+  expect(savedText()).toBe('Q1 | A1. | Q2 | A2.')
+})

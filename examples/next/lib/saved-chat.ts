@@ -33,13 +33,13 @@ export async function beginTurn(name: string, request: ChatRequest, { load, save
     return new Response('The messages are invalid, or repeat an ID.', { status: 400 })
 
   return withLock(name, async () => {
-    const saved = await load(name)
+    const saved = [...(await load(name))]
     const messages = request.overwrite === true || saved.length === 0 ? sent : merge(saved, sent, request)
     if (!messages)
       return new Response('This chat has moved on. Reload the page, or ask again.', { status: 409 })
     const prompt = await promptOf(messages, sent)
     await save(name, messages)
-    return { prompt, originalMessages: messages, onEnd: beginResponse(name, messages, { load, save }) }
+    return { prompt, originalMessages: messages, onEnd: beginResponse(name, saved, messages, { load, save }) }
   })
 }
 
@@ -47,7 +47,7 @@ export async function beginTurn(name: string, request: ChatRequest, { load, save
 const running = new Map<string, { isReplaced: boolean }>()
 
 /** Returns the callback that saves the response to the last message, unless a later request has replaced that response. */
-function beginResponse(name: string, messages: UIMessage[], { load, save }: Storage) {
+function beginResponse(name: string, before: UIMessage[], messages: UIMessage[], { load, save }: Storage) {
   const last = messages.at(-1) as UIMessage
   const key = JSON.stringify([name, last.id])
   const earlier = running.get(key)
@@ -59,7 +59,9 @@ function beginResponse(name: string, messages: UIMessage[], { load, save }: Stor
     withLock(name, async () => {
       if (run.isReplaced) return
       running.delete(key)
-      const chat = withResponse(await load(name), last, responseMessage)
+      const latest = await load(name)
+      // If `load` does not show this request's save, as on a replica, it would seem that another tab had dropped the turn.
+      const chat = withResponse(isDeepEqualData(latest, before) ? messages : latest, last, responseMessage)
       if (chat) await save(name, chat)
     })
 }
@@ -197,14 +199,25 @@ function isEmptyResponse(message: UIMessage | undefined) {
   return message?.role === 'assistant' && contentOf(message.parts).length === 0
 }
 
-const locks = new Map<string, Promise<unknown>>()
+const MAX_LOCK_MS = 10_000
+const locks = new Map<string, Promise<void>>()
 
-/** Runs one update of a chat at a time. With several processes, take a lock in your database instead. */
-function withLock<T>(name: string, update: () => Promise<T>): Promise<T> {
-  const result = Promise.resolve(locks.get(name)).then(update)
-  const released: Promise<unknown> = result
-    .catch(() => {})
-    .then(() => locks.get(name) === released && locks.delete(name))
-  locks.set(name, released)
-  return result
+/** Runs one update of a chat at a time, unless one hangs. With several processes, take a lock in your database instead. */
+async function withLock<T>(name: string, update: () => Promise<T>): Promise<T> {
+  const earlier = locks.get(name)
+  let release = () => {}
+  const lock = new Promise<void>((resolve) => {
+    release = resolve
+  }).then(() => {
+    if (locks.get(name) === lock) locks.delete(name)
+  })
+  locks.set(name, lock)
+  await earlier
+  const timer = setTimeout(release, MAX_LOCK_MS)
+  try {
+    return await update()
+  } finally {
+    clearTimeout(timer)
+    release()
+  }
 }
