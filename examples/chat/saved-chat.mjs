@@ -2,17 +2,22 @@
 /* The server owns the saved chat. A page may be behind it, so a request only adds to the chat, unless it edits or regenerates. */
 import { convertToModelMessages, isDeepEqualData, isToolUIPart, safeValidateUIMessages } from 'ai'
 
-/** Saves what a request adds. Returns the model's prompt and the options of its UI stream, or an error response. */
+const MAX_WAIT_MS = 10_000
+
+/**
+ * Saves what a request adds. Returns the model's prompt and the options of its UI stream, or an error response.
+ * That is a 503 if the chat's earlier updates take more than 10 seconds. Rejects if `load` or `save` fails.
+ */
 export async function beginTurn(name, request, { load, save }) {
   const parsed = await safeValidateUIMessages({ messages: request.messages })
-  const valid = parsed.success ? parsed.data.filter((message) => !isEmptyResponse(message)) : []
-  const last = valid.at(-1)
-  // A page that retries with `sendMessage(question)` has that question twice.
-  const sent = valid.filter((message) => message === last || !isDeepEqualData(message, last))
+  const sent = parsed.success
+    ? withoutRepeats(parsed.data.filter((message) => !isEmptyResponse(message)))
+    : []
+  const last = sent.at(-1)
   if (!last || sent.find(({ id }) => id === last.id) !== last)
     return new Response('The messages are invalid, or repeat an ID.', { status: 400 })
 
-  return withLock(name, async () => {
+  const begin = async () => {
     const saved = [...(await load(name))]
     const messages = request.overwrite === true || saved.length === 0 ? sent : merge(saved, sent, request)
     if (!messages)
@@ -20,7 +25,21 @@ export async function beginTurn(name, request, { load, save }) {
     const prompt = await promptOf(messages, sent)
     await save(name, messages)
     return { prompt, originalMessages: messages, onEnd: beginResponse(name, saved, messages, { load, save }) }
-  })
+  }
+  const turn = await withLock(name, begin, MAX_WAIT_MS)
+  return turn ?? new Response('This chat is still being saved. Try again later.', { status: 503 })
+}
+
+/** `sendMessage(question)` repeats a question and its ID. Directly after itself it is a retry, and otherwise a new turn. */
+function withoutRepeats(messages) {
+  const seen = new Set()
+  return messages
+    .filter((message, at) => !isDeepEqualData(message, messages[at + 1]))
+    .map((message, at, all) => {
+      const isRepeat = message.role === 'user' && seen.has(message.id)
+      seen.add(message.id)
+      return isRepeat ? { ...message, id: `${message.id}-${all[at - 1]?.id}` } : message
+    })
 }
 
 /** The latest response in progress to each message. */
@@ -78,7 +97,7 @@ function merge(saved, sent, { trigger, messageId }) {
     chat.splice(-2)
   const last = sent.at(-1)
   const chatAt = positionsOf(chat)
-  const at = chatAt.get(last.id) ?? -1
+  const at = chat.findIndex(({ id }) => id === last.id)
 
   // Tool results or approvals, with which the last response continues.
   if (last.role === 'assistant') {
@@ -175,25 +194,24 @@ function isEmptyResponse(message) {
   return message?.role === 'assistant' && contentOf(message.parts).length === 0
 }
 
-const MAX_LOCK_MS = 10_000
 const locks = new Map()
 
-/** Runs one update of a chat at a time, unless one hangs. With several processes, take a lock in your database instead. */
-async function withLock(name, update) {
-  const earlier = locks.get(name)
-  let release = () => {}
-  const lock = new Promise((resolve) => {
-    release = resolve
-  }).then(() => {
-    if (locks.get(name) === lock) locks.delete(name)
-  })
-  locks.set(name, lock)
-  await earlier
-  const timer = setTimeout(release, MAX_LOCK_MS)
-  try {
-    return await update()
-  } finally {
-    clearTimeout(timer)
-    release()
-  }
+/**
+ * Runs one update of a chat at a time. With several processes, take a lock in your database instead.
+ * Skips the update after `maxWaitMs`. It must not pass a slow one, whose late save would erase its turn.
+ */
+function withLock(name, update, maxWaitMs) {
+  const earlier = Promise.resolve(locks.get(name))
+  const result = new Promise((resolve) => {
+    const timer = maxWaitMs ? setTimeout(() => resolve(false), maxWaitMs) : undefined
+    void earlier.then(() => {
+      clearTimeout(timer)
+      resolve(true)
+    })
+  }).then((isFree) => (isFree ? update() : undefined))
+  const released = Promise.allSettled([earlier, result]).then(
+    () => locks.get(name) === released && locks.delete(name),
+  )
+  locks.set(name, released)
+  return result
 }

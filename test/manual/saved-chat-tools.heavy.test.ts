@@ -52,12 +52,35 @@ test('a step keeps its waiting calls, so that the model does not respond without
   )
 })
 
-test('a question that repeats an ID is refused, since it would replace a turn', async () => {
-  expect(await send([text('A1')], [text('A1')], { ...question('Q2'), id: 'Q1' })).toBe(400)
+test.each(['Q1', 'Q2'])(
+  'a question that repeats the ID of an answered one keeps that turn: %s',
+  async (asked) => {
+    expect(await send([finished('look')], [finished('look')], { ...question(asked), id: 'Q1' })).toBe(
+      `Q1 tool-call:look tool-result:look ${asked}`,
+    )
+  },
+)
+
+test('a question that is sent again after an empty response is a retry', async () => {
+  expect(await send([], [], question('Q1'))).toBe('Q1')
 })
 
-test('a question that is sent again unchanged is a retry', async () => {
-  expect(await send([text('A1')], [text('A1')], question('Q1'))).toBe('Q1')
+test('a response that repeats an ID is refused, since its continuation would replace the first', async () => {
+  expect(
+    await send([text('A1')], [text('A1')], question('Q2'), {
+      id: 'A1',
+      role: 'assistant',
+      parts: [text('A2')],
+    }),
+  ).toBe(400)
+})
+
+test('an edit replaces the first of two saved questions with its ID, as on the page', async () => {
+  const messages = [{ ...question('Q2'), id: 'Q1' }]
+  const storage = { load: () => [question('Q1'), question('Q1')], save() {} }
+  expect(await beginTurn('chat', { messages, messageId: 'Q1' }, storage)).toMatchObject({
+    originalMessages: messages,
+  })
 })
 
 test('calls that reuse an ID get their own results, and are not repeated', async () => {

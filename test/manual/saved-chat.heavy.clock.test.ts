@@ -4,18 +4,33 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { settle, until } from '../support/until.ts'
 import { chatServer } from './chat-recipe.ts'
 
-test('a save that never returns holds up its chat for 10 seconds', async () => {
+test('a question behind a stalled save gets a 503 after 10 seconds, and can be retried once that returns', async () => {
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
   onTestFinished(() => void vi.useRealTimers())
   const { openTab, savedText, database } = chatServer()
-  const hung = vi.spyOn(database, 'save').mockReturnValueOnce(new Promise(() => {}))
-  void openTab().chat.sendMessage({ text: 'Q1' })
-  await until(() => hung.mock.calls.length > 0)
-  const asked = openTab().chat.sendMessage({ text: 'Q2' })
+  const { save } = database
+  let resume: (() => void) | undefined
+  vi.spyOn(database, 'save').mockImplementationOnce(async (name, messages) => {
+    await new Promise<void>((resolve) => (resume = resolve))
+    return save(name, messages)
+  })
+  const stalled = openTab().chat.sendMessage({ text: 'Q1' })
+  await until(() => resume !== undefined)
+
+  const { chat } = openTab()
+  void chat.sendMessage({ text: 'Q2' })
+  await settle(20)
   await vi.advanceTimersByTimeAsync(9_999)
   await settle(20)
-  expect(savedText()).toBe('')
+  expect(chat.status).toBe('submitted')
   await vi.advanceTimersByTimeAsync(1)
-  await asked
-  expect(savedText()).toBe('Q2 | A2.')
+  await until(() => chat.status === 'error')
+  expect(chat.error).toMatchObject({ statusCode: 503 })
+
+  const retried = chat.regenerate()
+  await settle(20)
+  expect(savedText()).toBe('')
+  resume?.()
+  await Promise.all([stalled, retried])
+  expect(savedText()).toBe('Q1 | A1. | Q2 | A2.')
 })

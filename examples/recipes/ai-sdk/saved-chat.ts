@@ -22,17 +22,22 @@ interface ChatRequest {
   overwrite?: unknown
 }
 
-/** Saves what a request adds. Returns the model's prompt and the options of its UI stream, or an error response. */
+const MAX_WAIT_MS = 10_000
+
+/**
+ * Saves what a request adds. Returns the model's prompt and the options of its UI stream, or an error response.
+ * That is a 503 if the chat's earlier updates take more than 10 seconds. Rejects if `load` or `save` fails.
+ */
 export async function beginTurn(name: string, request: ChatRequest, { load, save }: Storage) {
   const parsed = await safeValidateUIMessages({ messages: request.messages })
-  const valid = parsed.success ? parsed.data.filter((message) => !isEmptyResponse(message)) : []
-  const last = valid.at(-1)
-  // A page that retries with `sendMessage(question)` has that question twice.
-  const sent = valid.filter((message) => message === last || !isDeepEqualData(message, last))
+  const sent = parsed.success
+    ? withoutRepeats(parsed.data.filter((message) => !isEmptyResponse(message)))
+    : []
+  const last = sent.at(-1)
   if (!last || sent.find(({ id }) => id === last.id) !== last)
     return new Response('The messages are invalid, or repeat an ID.', { status: 400 })
 
-  return withLock(name, async () => {
+  const begin = async () => {
     const saved = [...(await load(name))]
     const messages = request.overwrite === true || saved.length === 0 ? sent : merge(saved, sent, request)
     if (!messages)
@@ -40,7 +45,21 @@ export async function beginTurn(name: string, request: ChatRequest, { load, save
     const prompt = await promptOf(messages, sent)
     await save(name, messages)
     return { prompt, originalMessages: messages, onEnd: beginResponse(name, saved, messages, { load, save }) }
-  })
+  }
+  const turn = await withLock(name, begin, MAX_WAIT_MS)
+  return turn ?? new Response('This chat is still being saved. Try again later.', { status: 503 })
+}
+
+/** `sendMessage(question)` repeats a question and its ID. Directly after itself it is a retry, and otherwise a new turn. */
+function withoutRepeats(messages: UIMessage[]) {
+  const seen = new Set<string>()
+  return messages
+    .filter((message, at) => !isDeepEqualData(message, messages[at + 1]))
+    .map((message, at, all) => {
+      const isRepeat = message.role === 'user' && seen.has(message.id)
+      seen.add(message.id)
+      return isRepeat ? { ...message, id: `${message.id}-${all[at - 1]?.id}` } : message
+    })
 }
 
 /** The latest response in progress to each message. */
@@ -98,7 +117,7 @@ function merge(saved: UIMessage[], sent: UIMessage[], { trigger, messageId }: Ch
     chat.splice(-2)
   const last = sent.at(-1) as UIMessage
   const chatAt = positionsOf(chat)
-  const at = chatAt.get(last.id) ?? -1
+  const at = chat.findIndex(({ id }) => id === last.id)
 
   // Tool results or approvals, with which the last response continues.
   if (last.role === 'assistant') {
@@ -199,25 +218,24 @@ function isEmptyResponse(message: UIMessage | undefined) {
   return message?.role === 'assistant' && contentOf(message.parts).length === 0
 }
 
-const MAX_LOCK_MS = 10_000
-const locks = new Map<string, Promise<void>>()
+const locks = new Map<string, Promise<unknown>>()
 
-/** Runs one update of a chat at a time, unless one hangs. With several processes, take a lock in your database instead. */
-async function withLock<T>(name: string, update: () => Promise<T>): Promise<T> {
-  const earlier = locks.get(name)
-  let release = () => {}
-  const lock = new Promise<void>((resolve) => {
-    release = resolve
-  }).then(() => {
-    if (locks.get(name) === lock) locks.delete(name)
-  })
-  locks.set(name, lock)
-  await earlier
-  const timer = setTimeout(release, MAX_LOCK_MS)
-  try {
-    return await update()
-  } finally {
-    clearTimeout(timer)
-    release()
-  }
+/**
+ * Runs one update of a chat at a time. With several processes, take a lock in your database instead.
+ * Skips the update after `maxWaitMs`. It must not pass a slow one, whose late save would erase its turn.
+ */
+function withLock<T>(name: string, update: () => Promise<T>, maxWaitMs?: number): Promise<T | undefined> {
+  const earlier = Promise.resolve(locks.get(name))
+  const result = new Promise<boolean>((resolve) => {
+    const timer = maxWaitMs ? setTimeout(() => resolve(false), maxWaitMs) : undefined
+    void earlier.then(() => {
+      clearTimeout(timer)
+      resolve(true)
+    })
+  }).then((isFree) => (isFree ? update() : undefined))
+  const released: Promise<unknown> = Promise.allSettled([earlier, result]).then(
+    () => locks.get(name) === released && locks.delete(name),
+  )
+  locks.set(name, released)
+  return result
 }
