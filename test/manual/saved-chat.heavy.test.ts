@@ -364,3 +364,21 @@ test('a response is saved even if a replica does not have its question yet', asy
   await chat.sendMessage({ text: 'Q2' })
   expect(savedText()).toBe('Q1 | A1. | Q2 | A2.')
 })
+
+test.each([
+  [['Q1', 'Q1', 'old'], 'Q1 | A1.'],
+  [['Q1', '', 'Q1', 'old'], 'Q1 | A1.'],
+  [['Q1', 'first', 'Q1', 'old'], 'Q1 | first | Q1 | A1.'],
+])('a saved chat that repeats a question and its ID can be regenerated: %j', async (texts, expected) => {
+  const { openTab, savedText, database } = chatServer()
+  await database.save(
+    '',
+    texts.map((text) => ({
+      id: `id-${text}`,
+      role: text === 'Q1' ? 'user' : 'assistant',
+      parts: [{ type: 'text', text }],
+    })),
+  )
+  await openTab().chat.regenerate()
+  expect(savedText()).toBe(expected)
+})

@@ -38,19 +38,29 @@ export async function beginTurn(name: string, request: ChatRequest, { load, save
     return new Response('The messages are invalid, or repeat an ID.', { status: 400 })
 
   const begin = async () => {
-    const saved = [...(await load(name))]
+    const stored = [...(await load(name))]
+    // A chat that was saved as its page sent it can repeat a question too, even around an empty response.
+    const saved = withoutRepeats(
+      stored.filter(
+        (message, at) => !isEmptyResponse(message) || !isDeepEqualData(stored[at - 1], stored[at + 1]),
+      ),
+    )
     const messages = request.overwrite === true || saved.length === 0 ? sent : merge(saved, sent, request)
     if (!messages)
       return new Response('This chat has moved on. Reload the page, or ask again.', { status: 409 })
     const prompt = await promptOf(messages, sent)
     await save(name, messages)
-    return { prompt, originalMessages: messages, onEnd: beginResponse(name, saved, messages, { load, save }) }
+    return {
+      prompt,
+      originalMessages: messages,
+      onEnd: beginResponse(name, stored, messages, { load, save }),
+    }
   }
   const turn = await withLock(name, begin, MAX_WAIT_MS)
   return turn ?? new Response('This chat is still being saved. Try again later.', { status: 503 })
 }
 
-/** `sendMessage(question)` repeats a question and its ID. Directly after itself it is a retry, and otherwise a new turn. */
+/** `sendMessage(question)` repeats a question and its ID. Directly after itself it is a retry, and otherwise a new turn with a longer ID. */
 function withoutRepeats(messages: UIMessage[]) {
   const seen = new Set<string>()
   return messages
