@@ -1,4 +1,4 @@
-import { describe, expect, it, vi } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import type { EventBus } from '../../src/index.ts'
 import { busWith, observedBus, publish, publishBytes } from '../support/bus/bus.ts'
 import { DONE, evicted, warning } from '../support/bus/frames.ts'
@@ -88,28 +88,5 @@ describe('a warning by bytes', () => {
       1,
       warning({ queueSize: 1, maxQueued: 256, lastEventId: 1, queuedBytes: 500, maxQueuedBytes: 100 }),
     ])
-  })
-})
-
-describe('the console', () => {
-  it('stays silent while onDiagnostic takes what happens', async () => {
-    const methods = ['log', 'info', 'warn', 'error', 'debug', 'trace'] as const
-    const spies = methods.map((method) => vi.spyOn(console, method).mockImplementation(() => {}))
-    try {
-      const bus = busWith(5, { ringSize: 2, onDiagnostic: () => {} })
-      const subscription = bus.subscribe({ lastEventId: 0, maxQueued: 1 })
-      bus.subscribe({
-        filter: () => {
-          throw new Error('broken filter')
-        },
-      })
-      publish(bus, 3)
-      bus.publish({ type: '' })
-      await framesOf(subscription)
-      bus.close()
-      for (const spy of spies) expect(spy).not.toHaveBeenCalled()
-    } finally {
-      for (const spy of spies) spy.mockRestore()
-    }
   })
 })

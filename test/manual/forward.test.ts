@@ -2,7 +2,7 @@
 
 import { createServer } from 'node:http'
 import { gzipSync } from 'node:zlib'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { connectChannels, watchBus } from '../../src/client/index.ts'
 import { EventBus } from '../../src/index.ts'
 import { resumable, resumingFetch } from '../../src/integrations/fetch/index.ts'
@@ -22,8 +22,6 @@ async function deploy(handler: Handler) {
   const { forward } = evaluate<{ forward(...args: unknown[]): Promise<Response> }>(source, {})
   const stop = new AbortController()
   const app = createServer(toNodeHandler((request) => forward(request, 'ada', stop.signal)))
-  const printed = vi.spyOn(console, 'error').mockImplementation(() => {})
-  onTestFinished(() => printed.mockRestore())
   return { api, app, stop, url: `http://127.0.0.1:${(await listen(app)).port}/api` }
 }
 

@@ -12,7 +12,7 @@ import * as ai from 'ai'
 import express from 'express'
 import * as hono from 'hono'
 import * as bodyLimit from 'hono/body-limit'
-import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import * as ws from 'ws'
 import * as root from '../../src/index.ts'
 import * as fetchModule from '../../src/integrations/fetch/index.ts'
@@ -46,12 +46,6 @@ const MODULES = {
   'resumable-bus/web': web,
   ws,
 }
-
-beforeEach(() => {
-  vi.spyOn(console, 'error').mockImplementation(() => {})
-  vi.spyOn(console, 'log').mockImplementation(() => {})
-})
-afterEach(() => void vi.restoreAllMocks())
 
 /** The cookie is the user. The lookup fails for `outage`, and waits for the event `continue` for `slow`. */
 // biome-ignore lint/suspicious/noExplicitAny: each recipe has other exports

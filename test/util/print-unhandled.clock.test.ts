@@ -2,6 +2,8 @@ import * as v from 'valibot'
 import { describe, expect, test, vi } from 'vitest'
 import { BusRegistry, EventBus } from '../../src/index.ts'
 import { printUnhandled, quoted } from '../../src/util/print-unhandled.ts'
+import { busWith, publish } from '../support/bus/bus.ts'
+import { framesOf } from '../support/bus/reading.ts'
 import { useConsole } from '../support/console.ts'
 
 const printed = useConsole()
@@ -134,4 +136,21 @@ describe('a bus without onDiagnostic', () => {
     expect(bus.stats()).toMatchObject({ refused: 1, evicted: 1, resyncs: 1 })
     expect(printed).toEqual([])
   })
+})
+
+test('a bus with onDiagnostic writes nothing to the console', async () => {
+  const methods = ['log', 'info', 'warn', 'error', 'debug', 'trace'] as const
+  const spies = methods.map((method) => vi.spyOn(console, method))
+  const bus = busWith(5, { ringSize: 2, onDiagnostic: () => {} })
+  const subscription = bus.subscribe({ lastEventId: 0, maxQueued: 1 })
+  bus.subscribe({
+    filter: () => {
+      throw new Error('broken filter')
+    },
+  })
+  publish(bus, 3)
+  bus.publish({ type: '' })
+  await framesOf(subscription)
+  bus.close()
+  for (const spy of spies) expect(spy).not.toHaveBeenCalled()
 })

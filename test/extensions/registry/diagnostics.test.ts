@@ -14,26 +14,10 @@ function registry<Made extends BusLike | PromiseLike<BusLike> = EventBus>(option
   return rooms
 }
 
-function spyOnConsole() {
-  const print = vi.spyOn(console, 'error').mockImplementation(() => {})
-  onTestFinished(() => print.mockRestore())
-  return print
-}
-
 describe('onDiagnostic', () => {
-  it('receives the diagnostics of each bus with its name, which are then not printed', () => {
-    const print = spyOnConsole()
-    const onDiagnostic = vi.fn()
-    const rooms = registry({ onDiagnostic })
-    for (const name of ['a', 'b', 'a']) rooms.get(name).publish(INVALID)
-    expect(onDiagnostic.mock.calls).toEqual(['a', 'b', 'a'].map((name) => [REJECTED, name]))
-    expect(print).not.toHaveBeenCalled()
-  })
-
   it.each(['bus', 'registry'])(
     'is called beside the handler of the bus, even if that of the %s throws',
     (thrower) => {
-      spyOnConsole()
       const calls: unknown[][] = []
       const handlerOf =
         (owner: string) =>

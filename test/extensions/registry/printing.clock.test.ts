@@ -17,6 +17,16 @@ it('a rejected event that no handler receives is printed with the first name of 
   await rooms.close()
 })
 
+it('onDiagnostic receives the diagnostics of each bus with its name, which are then not printed', async () => {
+  const onDiagnostic = vi.fn()
+  const rooms = new BusRegistry({ onDiagnostic })
+  for (const name of ['a', 'b', 'a']) rooms.get(name).publish({ type: '' })
+  const rejected = { type: 'event_rejected', reason: 'invalid_type' }
+  expect(onDiagnostic.mock.calls).toEqual(['a', 'b', 'a'].map((name) => [rejected, name]))
+  expect(printed).toEqual([])
+  await rooms.close()
+})
+
 it('a persistent room prints its name for the first event that is lost after close(), unless it had ended', async () => {
   const rooms = new BusRegistry({ create: () => createLogBus(new MemoryServer().log()) })
   const [running, finished] = [await rooms.get('running'), await rooms.get('finished')]

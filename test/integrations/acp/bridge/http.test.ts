@@ -1,5 +1,5 @@
 import { AcpServer } from '@agentclientprotocol/sdk/experimental/server'
-import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { type AgentContext, createAcpBridge } from '../../../../src/integrations/acp/index.ts'
 import { MockAgent, scriptedAgent } from '../../../support/acp/agent.ts'
 import { INITIALIZE, JSON_HEADERS, scene } from '../../../support/acp/bridge.ts'
@@ -165,11 +165,6 @@ describe('a request', () => {
   it.each(ODD_REQUESTS)('gets the same status as from the official server: $name', async (odd) => {
     const official = new AcpServer({ agent: scriptedAgent() })
     onTestFinished(() => official.close())
-    // It logs some of these requests.
-    vi.spyOn(console, 'error').mockImplementation(() => {})
-    onTestFinished(() => {
-      vi.restoreAllMocks()
-    })
     const { bridge } = scene()
     const expected = await responseTo((request) => official.handleRequest(request), odd)
     const actual = await responseTo((request) => bridge.handleRequest(request), odd)
