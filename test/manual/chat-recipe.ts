@@ -143,7 +143,10 @@ export function chatServer({ save = 'replaces the chat' as keyof typeof SAVES, h
         'resumable-bus/fetch': fetchModule,
         './saved-chat.ts': {
           beginTurn: (name: string, body: object) =>
-            beginTurn(name, body, { load: database.load, save: database.save }),
+            beginTurn(name, body, {
+              load: database.load,
+              save: (name: string, messages: ai.UIMessage[]) => database.save(name, messages),
+            }),
         },
       },
     )

@@ -1,8 +1,8 @@
-/** How long the AI SDK recipe waits for a chat's earlier update. */
+/** The AI SDK recipe with a database that stalls or fails. */
 
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { settle, until } from '../support/until.ts'
-import { chatServer } from './chat-recipe.ts'
+import { chatServer, textOf } from './chat-recipe.ts'
 
 test('a question behind a stalled save gets a 503 after 10 seconds, and can be retried once that returns', async () => {
   vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
@@ -33,4 +33,16 @@ test('a question behind a stalled save gets a 503 after 10 seconds, and can be r
   resume?.()
   await Promise.all([stalled, retried])
   expect(savedText()).toBe('Q1 | A1. | Q2 | A2.')
+})
+
+test('a save that fails after Stop is logged', async () => {
+  using print = vi.spyOn(console, 'error').mockImplementation(() => {})
+  const { openTab, database } = chatServer()
+  const { chat, stop } = openTab()
+  void chat.sendMessage({ text: 'Q1 slow' })
+  await until(() => chat.messages.map(textOf).includes('A1'))
+  const outage = new Error('the database is down')
+  vi.spyOn(database, 'save').mockRejectedValueOnce(outage)
+  await stop()
+  await expect.poll(() => print.mock.calls.flat()).toContain(outage)
 })

@@ -281,6 +281,14 @@ test('a page can delete a question that the model refused, and other messages on
   expect(savedText()).toBe('Q3 | A3. | Q4 | A4.')
 })
 
+test('overwrite replaces stored messages that have another format', async () => {
+  const { openTab, savedText, database } = chatServer()
+  const { chat } = openTab()
+  await database.save('', [{ id: 'old', role: 'assistant', content: 'text' } as never])
+  await chat.sendMessage({ text: 'Q1' }, { body: { overwrite: true } })
+  expect(savedText()).toBe('Q1 | A1.')
+})
+
 test('the retry of a failed question gets a 409 if another tab has asked since', async () => {
   const { openTab, savedText } = chatServer()
   const { chat } = openTab()
@@ -369,13 +377,14 @@ test.each([
   [['Q1', 'Q1', 'old'], 'Q1 | A1.'],
   [['Q1', '', 'Q1', 'old'], 'Q1 | A1.'],
   [['Q1', 'first', 'Q1', 'old'], 'Q1 | first | Q1 | A1.'],
+  [['Q1', 'first', 'Q2', '', 'Q1', 'old'], 'Q1 | first | Q2 |  | Q1 | A1.'],
 ])('a saved chat that repeats a question and its ID can be regenerated: %j', async (texts, expected) => {
   const { openTab, savedText, database } = chatServer()
   await database.save(
     '',
     texts.map((text) => ({
       id: `id-${text}`,
-      role: text === 'Q1' ? 'user' : 'assistant',
+      role: text.startsWith('Q') ? 'user' : 'assistant',
       parts: [{ type: 'text', text }],
     })),
   )

@@ -39,13 +39,9 @@ export async function beginTurn(name: string, request: ChatRequest, { load, save
 
   const begin = async () => {
     const stored = [...(await load(name))]
-    // A chat that was saved as its page sent it can repeat a question too, even around an empty response.
-    const saved = withoutRepeats(
-      stored.filter(
-        (message, at) => !isEmptyResponse(message) || !isDeepEqualData(stored[at - 1], stored[at + 1]),
-      ),
-    )
-    const messages = request.overwrite === true || saved.length === 0 ? sent : merge(saved, sent, request)
+    // A chat that was saved as its page sent it can repeat a question too.
+    const saved = request.overwrite === true ? [] : withoutRepeats(stored)
+    const messages = saved.length === 0 ? sent : merge(saved, sent, request)
     if (!messages)
       return new Response('This chat has moved on. Reload the page, or ask again.', { status: 409 })
     const prompt = await promptOf(messages, sent)
@@ -60,16 +56,25 @@ export async function beginTurn(name: string, request: ChatRequest, { load, save
   return turn ?? new Response('This chat is still being saved. Try again later.', { status: 503 })
 }
 
-/** `sendMessage(question)` repeats a question and its ID. Directly after itself it is a retry, and otherwise a new turn with a longer ID. */
+/**
+ * `sendMessage(question)` repeats a question and its ID. Directly after itself it is a retry, and otherwise a new turn with a longer ID.
+ * Empty responses do not count, since a page and the database can have different ones.
+ */
 function withoutRepeats(messages: UIMessage[]) {
+  const kept: UIMessage[] = []
   const seen = new Set<string>()
-  return messages
-    .filter((message, at) => !isDeepEqualData(message, messages[at + 1]))
-    .map((message, at, all) => {
-      const isRepeat = message.role === 'user' && seen.has(message.id)
-      seen.add(message.id)
-      return isRepeat ? { ...message, id: `${message.id}-${all[at - 1]?.id}` } : message
-    })
+  let previous: UIMessage | undefined
+  for (const message of messages) {
+    if (isDeepEqualData(message, previous)) {
+      while (isEmptyResponse(kept.at(-1))) kept.pop()
+      continue
+    }
+    const isRepeat = message.role === 'user' && seen.has(message.id)
+    kept.push(isRepeat ? { ...message, id: `${message.id}-${previous?.id}` } : message)
+    seen.add(message.id)
+    if (!isEmptyResponse(message)) previous = message
+  }
+  return kept
 }
 
 /** The latest response in progress to each message. */
@@ -92,6 +97,10 @@ function beginResponse(name: string, before: UIMessage[], messages: UIMessage[],
       // If `load` does not show this request's save, as on a replica, it would seem that another tab had dropped the turn.
       const chat = withResponse(isDeepEqualData(latest, before) ? messages : latest, last, responseMessage)
       if (chat) await save(name, chat)
+    }).catch((error) => {
+      // After Stop, nothing reads the stream that this error fails.
+      console.error('A response could not be saved:', error)
+      throw error
     })
 }
 
