@@ -35,14 +35,16 @@ test('a question behind a stalled save gets a 503 after 10 seconds, and can be r
   expect(savedText()).toBe('Q1 | A1. | Q2 | A2.')
 })
 
-test('a save that fails after Stop is logged', async () => {
+test.each([
+  ['its cause', new Error('Failed query, params: A1', { cause: new Error('down') }), 'Error: down'],
+  ['200 characters', new Error('x'.repeat(1000)), 'Error: '.padEnd(200, 'x')],
+])('a save that fails after Stop is logged with only %s', async (_, error, reason) => {
   using print = vi.spyOn(console, 'error').mockImplementation(() => {})
   const { openTab, database } = chatServer()
   const { chat, stop } = openTab()
   void chat.sendMessage({ text: 'Q1 slow' })
   await until(() => chat.messages.map(textOf).includes('A1'))
-  const outage = new Error('the database is down')
-  vi.spyOn(database, 'save').mockRejectedValueOnce(outage)
+  vi.spyOn(database, 'save').mockRejectedValueOnce(error)
   await stop()
-  await expect.poll(() => print.mock.calls.flat()).toContain(outage)
+  await expect.poll(() => print.mock.calls).toEqual([['A response could not be saved:', reason]])
 })

@@ -98,8 +98,8 @@ function beginResponse(name: string, before: UIMessage[], messages: UIMessage[],
       const chat = withResponse(isDeepEqualData(latest, before) ? messages : latest, last, responseMessage)
       if (chat) await save(name, chat)
     }).catch((error) => {
-      // After Stop, nothing reads the stream that this error fails.
-      console.error('A response could not be saved:', error)
+      // After Stop, nothing else reports this. The full error can contain the chat, as a query's parameters.
+      console.error('A response could not be saved:', String(error?.cause ?? error).slice(0, 200))
       throw error
     })
 }
