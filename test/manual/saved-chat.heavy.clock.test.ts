@@ -36,8 +36,10 @@ test('a question behind a stalled save gets a 503 after 10 seconds, and can be r
 })
 
 test.each([
-  ['its cause', new Error('Failed query, params: A1', { cause: new Error('down') }), 'Error: down'],
-  ['200 characters', new Error('x'.repeat(1000)), 'Error: '.padEnd(200, 'x')],
+  ['its cause', new Error('Failed query, params: A1', { cause: new Error('down') }), 'down'],
+  ['its message', { message: 'denied', details: 'A1' }, 'denied'],
+  ['its code', Object.assign(new AggregateError([]), { code: 'ECONNREFUSED' }), 'ECONNREFUSED'],
+  ['200 characters', new Error('x'.repeat(1000)), 'x'.repeat(200)],
 ])('a save that fails after Stop is logged with only %s', async (_, error, reason) => {
   using print = vi.spyOn(console, 'error').mockImplementation(() => {})
   const { openTab, database } = chatServer()
