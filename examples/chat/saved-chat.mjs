@@ -79,7 +79,9 @@ function beginResponse(name, before, messages, { load, save }) {
       if (chat) await save(name, chat)
     }).catch((error) => {
       // After Stop, nothing else reports this. The full error can contain the chat, as a query's parameters.
-      const cause = error?.cause ?? error
+      let cause = error
+      for (let depth = 0; depth < 10 && (cause?.cause?.message || cause?.cause?.code); depth++)
+        cause = cause.cause
       const reason = String(cause?.message || cause?.code || cause)
       console.error('A response could not be saved:', reason.slice(0, 200))
       throw error

@@ -37,6 +37,12 @@ test('a question behind a stalled save gets a 503 after 10 seconds, and can be r
 
 test.each([
   ['its cause', new Error('Failed query, params: A1', { cause: new Error('down') }), 'down'],
+  [
+    'its innermost cause',
+    new Error('unsaved', { cause: new Error('params: A1', { cause: new Error('down') }) }),
+    'down',
+  ],
+  ['its message, if its cause has none', new Error('HTTP 503', { cause: new Response() }), 'HTTP 503'],
   ['its message', { message: 'denied', details: 'A1' }, 'denied'],
   ['its code', Object.assign(new AggregateError([]), { code: 'ECONNREFUSED' }), 'ECONNREFUSED'],
   ['200 characters', new Error('x'.repeat(1000)), 'x'.repeat(200)],
