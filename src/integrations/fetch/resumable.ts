@@ -54,6 +54,8 @@ export interface Resumable<Rest extends unknown[], Req extends Request = Request
  * client: `request.signal` aborts when the run is stopped, not on a disconnect. A response cannot be resumed if its
  * request has no key, if its status is not 2xx (which frees the key), or if the handler has compressed it.
  *
+ * The handler of a run gets a copy of the request, with the members that the host and middleware have added.
+ *
  * Call it once per route, not per request: the result holds the runs, which a restart loses unless `open` stores them.
  * Throws a `TypeError` or `RangeError` for an invalid argument.
  *

@@ -23,6 +23,71 @@ test('a proxied request keeps its class, its body and the properties of middlewa
   expect(await outcome(route(proxy))).toBe('200 /chat ann hi')
 })
 
+/** What a handler and `nameOf` read from their copies of a request. */
+async function seenIn<Req extends Request>(request: Req, read: (request: Req) => unknown): Promise<unknown> {
+  const seen: unknown[] = []
+  const look = async (copy: Req) => void seen.push([await read(copy), await copy.text()])
+  const route = resumable(async (copy: Req) => look(copy).then(() => new Response('')), { nameOf: look })
+  expect(await outcome(route(request))).toBe('200 ')
+  const [[value]] = seen as [[unknown]]
+  expect(seen).toEqual(Array(2).fill([value, 'hi']))
+  return value
+}
+
+/** Like the request of srvx: its constructor accepts anything, and its members fail unless it got a `{ native }`. */
+class LazyRequest extends Request {
+  readonly #context: { native: Request }
+  waitUntil = () => 'waits'
+  constructor(context: { native: Request }) {
+    super('http://unused/')
+    this.#context = context
+  }
+  get _request() {
+    return this.#context.native
+  }
+  get ip() {
+    return this._request.headers.get('x-ip')
+  }
+  get removed() {
+    throw new Error('this member was removed')
+  }
+  origin() {
+    return new URL(this._request.url).origin
+  }
+}
+for (const name of ['url', 'method', 'headers', 'body', 'bodyUsed'] as const) {
+  Object.defineProperty(LazyRequest.prototype, name, {
+    get(this: LazyRequest) {
+      return this._request[name]
+    },
+  })
+}
+
+test('a request whose class cannot copy it keeps its public members, and not its internals', async () => {
+  const request = new LazyRequest({ native: keyed({ 'x-ip': '::1' }, 'hi') })
+  const read = (copy: LazyRequest) => [copy.ip, copy.waitUntil(), copy.origin(), '_request' in copy]
+  expect(await seenIn(request, read)).toEqual(['::1', 'waits', new URL(request.url).origin, false])
+})
+
+test('a request keeps the members of a prototype that its constructor does not have', async () => {
+  const routed = Object.create(Request.prototype, { params: { get: () => ({ id: '7' }) } })
+  const request: Request & { params: object } = Object.setPrototypeOf(keyed({}, 'hi'), routed)
+  expect(await seenIn(request, (copy) => copy.params)).toEqual({ id: '7' })
+})
+
+test('a request keeps what middleware has assigned, also to a field of its class', async () => {
+  class UserRequest extends Request {
+    user: string | undefined = undefined
+  }
+  const request = Object.assign(new UserRequest(keyed({}, 'hi')), { user: 'ann', _trace: 1 })
+  expect(await seenIn(request, (copy) => [copy.user, copy._trace])).toEqual(['ann', 1])
+})
+
+test('a request keeps the URL that a router has rewritten', async () => {
+  const request = Object.defineProperty(keyed({}, 'hi'), 'url', { value: 'http://host/rewritten' })
+  expect(await seenIn(request, (copy) => copy.url)).toBe('http://host/rewritten')
+})
+
 test.each(['end', 'fail'] as const)(
   'waitUntil lasts beyond a disconnect, until the body’s %s',
   async (how) => {
