@@ -36,6 +36,7 @@ export function responseBody(pump: BytePump, request: BodyRequest): ReadableStre
   const source = new BodySource(pump, request)
   source.body = new ReadableStream(source, { highWaterMark: 0 })
   markBody(source.body, SELF_PACED)
+  watchForUnobservedPipe(source.body, pump)
   if (source.setback) markSentAway(source.body, source.setback)
   return source.body
 }
@@ -44,7 +45,7 @@ export function responseBody(pump: BytePump, request: BodyRequest): ReadableStre
  * Tells the pump if the host pipes the body without a signal. h3 1 does that, into a sink that ignores a closed socket, and its
  * requests never abort: nothing else would end the stream of a client that has gone.
  */
-export function watchForUnobservedPipe(body: ReadableStream<Uint8Array>, pump: BytePump): void {
+function watchForUnobservedPipe(body: ReadableStream<Uint8Array>, pump: BytePump): void {
   const { pipeTo } = body
   body.pipeTo = (destination, options) => {
     if (!options?.signal) pump.onUnobserved()

@@ -11,7 +11,7 @@ import { checkBus, wrongType } from '../../util/check.ts'
 import { withSetback } from '../stream/body-marks.ts'
 import type { TransportStream } from '../stream/transport.ts'
 import { answerSse, answerTransport, type SseAnswer } from './answer.ts'
-import { responseBody, watchForUnobservedPipe, webBytes } from './body.ts'
+import { responseBody, webBytes } from './body.ts'
 import type { ChannelResolver, ServeChannelsOptions } from './channel-options.ts'
 import { answerChannels } from './channel-request.ts'
 import type { SseStreamOptions } from './options.ts'
@@ -119,7 +119,6 @@ export function sseTransport(
 function responseOf(answer: SseAnswer, request: Request): Response {
   const { stream, setback } = answer
   const body = stream && responseBody(stream, request)
-  if (body) watchForUnobservedPipe(body, stream)
   const response = new Response(body ?? (answer.body as BodyInit | undefined), answer)
   return withSetback(response, setback)
 }

@@ -177,7 +177,8 @@ export interface AcpBridgeOptions {
   /**
    * Maximum duration of each event stream, in milliseconds; 0 means no limit. The stream ends at a random point from
    * 75% to 90% of this time, and the client resumes with a new request. The limit does not apply to WebSockets, or to a
-   * request without `Last-Event-ID`, whose client may be unable to resume. Default: 0.
+   * request without `Last-Event-ID`, whose client may be unable to resume. Default: none, or 60,000 on a host that may
+   * not report disconnects, such as h3 1.
    */
   maxDurationMs?: number | undefined
   /**
@@ -203,7 +204,7 @@ const BRIDGE_RULES = {
   ringSize: { type: 'number', min: 0, default: 8000 },
   limits: { type: 'object' },
   heartbeatMs: { type: 'number', min: 0, default: 8000 },
-  maxDurationMs: { type: 'number', min: 0, default: 0 },
+  maxDurationMs: { type: 'number', min: 0 },
   permissionTimeoutMs: { type: 'number', min: 0, default: Infinity },
   onDiagnostic: { type: 'function' },
 } as const satisfies OptionRules<AcpBridgeOptions>
@@ -236,12 +237,11 @@ export function checkBridgeOptions(options: AcpBridgeOptions) {
     ...checked,
     allowedHosts: lowercaseList('allowedHosts', checked.allowedHosts),
     allowedOrigins: lowercaseList('allowedOrigins', checked.allowedOrigins),
-    // For these five, 0 also means no limit.
+    // For these four, 0 also means no limit.
     maxUnattendedMs: (checked.maxUnattendedMs ?? Math.max(DAY_MS, checked.agentGraceMs)) || Infinity,
     openTimeoutMs: checked.openTimeoutMs || Infinity,
     cancelTimeoutMs: checked.cancelTimeoutMs || Infinity,
     permissionTimeoutMs: checked.permissionTimeoutMs || Infinity,
-    maxDurationMs: checked.maxDurationMs || Infinity,
     onDiagnostic: bindContext(checked.onDiagnostic),
     limits: { ...limits, maxAgents: limits.maxAgents ?? limits.maxConnections },
   } as const

@@ -29,7 +29,7 @@ export function openAcpTransport(
   request: Request,
   epoch: string,
   heartbeatMs: number,
-  maxDurationMs = 0,
+  maxDurationMs?: number,
 ): AcpTransport {
   const { transport, stream, headers, write, queue } = openTransport(
     { epoch, heartbeatMs, maxDurationMs, retryMs: 0 },
