@@ -11,12 +11,9 @@ const project = usePackedProject()
 
 beforeAll(() => copyPrograms(project(), 'test/runtimes'))
 
-/** What Deno says to every server that listens to a request's signal, as any stream must. */
-const DENO_NOTICE = /^Deno\.serve: request\.signal aborts on successful responses .*\n/
-
 async function resultOf(name: string, ...args: string[]): Promise<unknown> {
   const { stdout, stderr } = await run(project(), runtime(name), args)
-  expect.soft(stderr.replace(DENO_NOTICE, '')).toBe('')
+  expect.soft(stderr).toBe('')
   return JSON.parse(stdout)
 }
 
@@ -37,20 +34,15 @@ describe.skipIf(SKIPPED !== undefined)('the built package', () => {
     })
   })
 
-  test('does the same under Bun, imported and required, and behind its server', async () => {
-    expect(await resultOf('bun', 'bun.mjs')).toEqual({
-      scenario: SCENARIO,
-      required: SCENARIO,
-      servers: { served: SERVED },
-    })
+  test('does the same under Bun, imported and required', async () => {
+    expect(await resultOf('bun', 'bun.mjs')).toEqual({ scenario: SCENARIO, required: SCENARIO })
   })
 
-  test('does the same under Deno, imported and required, and behind its server', async () => {
-    // Deno asks for each right; the package itself needs none: network and files are for the server and the loader.
-    const rights = ['--allow-net=127.0.0.1', '--allow-read=.', '--no-prompt']
-    const flags = ['--node-modules-dir=manual', '--no-remote', '--no-lock', '--quiet']
-    const result = await resultOf('deno', 'run', ...flags, ...rights, 'deno.mjs')
-    expect(result).toEqual({ scenario: SCENARIO, required: SCENARIO, servers: { served: SERVED } })
+  test('does the same under Deno, imported and required', async () => {
+    // Deno asks for each permission. The package itself needs none: reading files is for the loader.
+    const flags = ['--node-modules-dir=manual', '--no-remote', '--no-lock', '--quiet', '--no-prompt']
+    const result = await resultOf('deno', 'run', ...flags, '--allow-read=.', 'deno.mjs')
+    expect(result).toEqual({ scenario: SCENARIO, required: SCENARIO })
   })
 
   // The security page states the exception.

@@ -73,12 +73,14 @@ export async function createProject(): Promise<Project> {
   return { directory, packageDirectory, tarball, files, manifest }
 }
 
-/** Makes dependencies of `package.json` or `test/package.json` visible to the project. */
+/** Makes dependencies of `package.json`, `test/package.json` or `test/hosts/package.json` visible to the project. */
 export async function link(project: Project, ...names: string[]): Promise<void> {
   for (const name of names) {
     const target = join(project.directory, 'node_modules', name)
     await mkdir(join(target, '..'), { recursive: true })
-    const source = ['.', 'test'].map((folder) => join(ROOT, folder, 'node_modules', name)).find(existsSync)
+    const source = ['.', 'test', 'test/hosts']
+      .map((folder) => join(ROOT, folder, 'node_modules', name))
+      .find(existsSync)
     if (source === undefined) throw new Error(`${name} is not installed`)
     await symlink(source, target)
   }

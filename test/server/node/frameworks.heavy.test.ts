@@ -17,12 +17,9 @@ type Bus = ReturnType<typeof makeBus>
 
 interface Framework {
   readonly name: string
-  /** Starts an app whose `GET /events` is a stream of the bus and whose `POST /events`, with JSON, is one too. */
+  /** Starts an app whose `GET /events` is a stream of the bus. */
   start(bus: Bus): Promise<{ port: number; close(): Promise<unknown> }>
 }
-
-/** The first heartbeat, after 8 s, would reveal a disconnect that no event has reported. */
-const BEFORE_HEARTBEAT_MS = 7000
 
 /** A connection that lingers keeps a server from closing for longer than any test waits. */
 const keepAliveTimeout = 600_000
@@ -46,7 +43,6 @@ const frameworks: Framework[] = [
     start: (bus) => {
       const app = express()
       app.get('/events', (req, res) => serveSse(bus, req, res))
-      app.post('/events', express.json(), (req, res) => serveSse(bus, req, res))
       return listening(createServer(app))
     },
   },
@@ -56,7 +52,6 @@ const frameworks: Framework[] = [
       const app = express()
       app.use(compression({ threshold: 0 }))
       app.get('/events', (req, res) => serveSse(bus, req, res))
-      app.post('/events', express.json(), (req, res) => serveSse(bus, req, res))
       return listening(createServer(app))
     },
   },
@@ -64,15 +59,7 @@ const frameworks: Framework[] = [
     name: 'Fastify 5',
     start: async (bus) => {
       const app = fastify({ forceCloseConnections: false, keepAliveTimeout })
-      app.route({
-        method: ['GET', 'POST'],
-        url: '/events',
-        exposeHeadRoute: false,
-        handler: (request, reply) => {
-          reply.hijack()
-          return serveSse(bus, request.raw, reply.raw)
-        },
-      })
+      app.get('/events', (request, reply) => serveSse(bus, request.raw, reply.hijack().raw))
       await app.listen({ port: 0, host: '127.0.0.1' })
       onTestFinished(() => app.server.closeAllConnections())
       return { port: (app.server.address() as AddressInfo).port, close: () => app.close() }
@@ -84,9 +71,6 @@ const frameworks: Framework[] = [
       const app = new Koa()
       app.use(async (context, next) => {
         if (context.path !== '/events') return next()
-        if (context.method === 'POST')
-          for await (const _ of context.req) {
-          }
         context.respond = false
         return serveSse(bus, context.req, context.res)
       })
@@ -98,10 +82,6 @@ const frameworks: Framework[] = [
     start: (bus) => {
       const app = new Hono()
       app.get('/events', (context) => sseResponse(bus, context.req.raw))
-      app.post('/events', async (context) => {
-        await context.req.json()
-        return sseResponse(bus, context.req.raw)
-      })
       const handler = toNodeHandler((request) => app.fetch(request))
       return listening(createServer(handler as (req: IncomingMessage, res: ServerResponse) => void))
     },
@@ -109,69 +89,6 @@ const frameworks: Framework[] = [
 ]
 
 describe.each(frameworks)('$name', ({ start }) => {
-  it('serves a live stream, uncompressed, each event as it comes', async () => {
-    const bus = makeBus()
-    const { port } = await start(bus)
-    const client = await new RawClient(port, {
-      path: '/events',
-      headers: { 'Accept-Encoding': 'gzip, br' },
-    }).head()
-    expect(client.status).toBe(200)
-    expect(client.headers.get('content-type')).toBe('text/event-stream')
-    expect(client.headers.get('content-encoding')).toBe(null)
-    await heard(client, (t) => t.cursors.length > 0)
-    for (let n = 1; n <= 3; n++) {
-      publishNotes(bus, 1)
-      await heard(client, (t) => t.ids.length === n)
-    }
-    expect(client.transcript.said).toEqual([
-      'retry 3000',
-      'cursor e1:0',
-      'e1:1 note',
-      'e1:2 note',
-      'e1:3 note',
-    ])
-  })
-
-  it('resumes a client, by header and by query', async () => {
-    const bus = makeBus()
-    const { port } = await start(bus)
-    publishNotes(bus, 5)
-    for (const request of [
-      { path: '/events', headers: { 'Last-Event-ID': 'e1:3' } },
-      { path: '/events?lastEventId=e1:3' },
-    ]) {
-      const client = new RawClient(port, request)
-      await heard(client, (t) => t.control('replay_complete').length > 0)
-      expect(client.transcript.ids).toEqual([4, 5])
-    }
-  })
-
-  it('serves a stream to a POST whose body was read', async () => {
-    const bus = makeBus()
-    const { port } = await start(bus)
-    const client = new RawClient(port, {
-      path: '/events',
-      method: 'POST',
-      headers: { 'Content-Type': 'application/json' },
-      body: '{"a":1}',
-    })
-    await heard(client, (t) => t.cursors.length > 0)
-    publishNotes(bus, 2)
-    await heard(client, (t) => t.ids.length === 2)
-    client.destroy()
-    await until(() => bus.subscriberCount === 0, 'no subscriber', BEFORE_HEARTBEAT_MS)
-  })
-
-  it('frees the subscriber of a client that goes', async () => {
-    const bus = makeBus()
-    const { port } = await start(bus)
-    const client = new RawClient(port, { path: '/events' })
-    await heard(client, (t) => t.cursors.length > 0)
-    client.destroy()
-    await until(() => bus.subscriberCount === 0, 'no subscriber', BEFORE_HEARTBEAT_MS)
-  })
-
   it('closes after `bus.close()`, without waiting for keep-alive connections', async () => {
     const bus = makeBus()
     const { port, close } = await start(bus)
@@ -182,15 +99,6 @@ describe.each(frameworks)('$name', ({ start }) => {
     bus.close()
     await within(close(), 'the app to close')
     for (const client of clients) await ended(client)
-  })
-
-  it('answers an ended bus with 204', async () => {
-    const bus = makeBus()
-    const { port } = await start(bus)
-    publishNotes(bus, 1)
-    bus.end()
-    const client = await new RawClient(port, { path: '/events', headers: { 'Last-Event-ID': 'e1:1' } }).head()
-    expect(client.status).toBe(204)
   })
 })
 

@@ -4,8 +4,12 @@ import { readFileSync } from 'node:fs'
 import { transformSync } from 'esbuild'
 import { fencesOf } from '../../package/support/readme.ts'
 
+function textOfPage(page: string): string {
+  return readFileSync(new URL(`../../../docs/${page}`, import.meta.url), 'utf8')
+}
+
 function fencesOfPage(page: string) {
-  return fencesOf(page, readFileSync(new URL(`../../../docs/${page}`, import.meta.url), 'utf8'))
+  return fencesOf(page, textOfPage(page))
 }
 
 /** A file of `examples/recipes`. */
@@ -27,6 +31,14 @@ export function printedWith(page: string, text: string): string {
   const fence = fencesOfPage(page).find((one) => one.text.includes(text))
   if (!fence) throw new Error(`docs/${page} has no code with ${text}`)
   return `${fence.text}\n`
+}
+
+/** The code spans of the first table row whose first cell is this text. */
+export function printedRow(page: string, firstCell: string): string[] {
+  const lines = textOfPage(page).split('\n')
+  const row = lines.find((line) => line.startsWith(`| ${firstCell} |`))
+  if (!row) throw new Error(`docs/${page} has no row for ${firstCell}`)
+  return [...row.matchAll(/`([^`]+)`/g)].map(([, code]) => code as string)
 }
 
 /** The SQL fence that begins with this text. */

@@ -1,12 +1,6 @@
-import { createServer, type RequestListener, type Server } from 'node:http'
 import * as http2 from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import { Readable } from 'node:stream'
-import { serve } from '@hono/node-server'
-import compression from 'compression'
-import express from 'express'
-import { Hono } from 'hono'
-import { compress } from 'hono/compress'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
 import { toNodeHandler } from '../../../src/server/node/index.ts'
@@ -26,21 +20,11 @@ function scriptedRoute() {
   return { calls, answer: vi.fn(resumable(handler)) }
 }
 
-async function listen(server: Server): Promise<number> {
-  if (!server.listening) await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
-  onTestFinished(async () => {
-    const closed = new Promise((resolve) => server.close(resolve))
-    server.closeAllConnections()
-    await closed
-  })
-  return (server.address() as AddressInfo).port
-}
-
 /** Disconnects the client after each part of the response. A part that middleware held back would never arrive. */
 async function expectResumes(
   { calls, answer }: ReturnType<typeof scriptedRoute>,
   port: number,
-  send?: typeof fetch,
+  send: typeof fetch,
 ): Promise<void> {
   const proxy = await chaosProxy(port)
   const reader = textReader(
@@ -61,25 +45,6 @@ async function expectResumes(
   expect(answer.mock.calls.length).toBeGreaterThan(CUTS)
   expect(await Promise.all(calls.map(({ request }) => request.text()))).toEqual(['{"question":1}'])
 }
-
-test('Hono, with its compression', async () => {
-  const route = scriptedRoute()
-  const app = new Hono()
-  app.use(compress())
-  app.post('/', (context) => route.answer(context.req.raw))
-  const server = serve({ fetch: app.fetch, port: 0, hostname: '127.0.0.1' }) as Server
-  await new Promise<void>((resolve) => (server.listening ? resolve() : server.once('listening', resolve)))
-  await expectResumes(route, await listen(server))
-})
-
-test.each([true, false])('Express, with compression, and with express.json(): %s', async (parsesJson) => {
-  const route = scriptedRoute()
-  const app = express()
-  app.use(compression({ threshold: 0 }))
-  if (parsesJson) app.use(express.json())
-  app.post('/', toNodeHandler(route.answer))
-  await expectResumes(route, await listen(createServer(app as RequestListener)))
-})
 
 /** A `fetch` with a session of HTTP/2 for each request. */
 const fetchOverHttp2 = async (input: string | URL | Request, init: RequestInit = {}): Promise<Response> => {
