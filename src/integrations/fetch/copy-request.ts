@@ -18,7 +18,7 @@ export function copyRequest<Req extends Request>(
   const copy = construct(request, init)
   // Reading the copy must fail as reading the request would, and not yield an empty body.
   if (wasUsed) copy.body?.cancel().catch(() => {})
-  for (const name of addedMembersOf(request)) copyMember(request, copy, name)
+  copyAddedMembers(request, copy)
   copy.headers.delete(RUN_HEADER)
   return copy as Req
 }
@@ -41,22 +41,43 @@ function construct(request: Request, init: RequestInit): Request {
 }
 
 /** Includes inherited members, except a host's internals: srvx's `_request` would lead back to the body that was read. */
-function addedMembersOf(request: Request): string[] {
-  const names = Object.keys(request)
+function copyAddedMembers(request: Request, copy: Request): void {
   for (let from: object | null = request; from; from = Object.getPrototypeOf(from)) {
-    names.push(...Object.getOwnPropertyNames(from).filter((name) => !name.startsWith('_')))
+    for (const name of Object.getOwnPropertyNames(from)) {
+      if (!lacks(copy, name)) continue
+      const member = Object.getOwnPropertyDescriptor(from, name) as PropertyDescriptor
+      const isOwn = from === request
+      if (name.startsWith('_') && !(isOwn && member.enumerable)) continue
+      Object.defineProperty(copy, name, { ...forwarded(request, name, member, isOwn), configurable: true })
+    }
   }
-  return [...new Set(names)].filter((name) => !(name in Request.prototype))
 }
 
-/** Reads the member now, because a getter such as srvx's `ip` finds nothing once the client has left. */
-function copyMember(request: Request, copy: Request, name: string): void {
-  try {
-    if (Reflect.get(copy, name) !== undefined) return
-    const value: unknown = Reflect.get(request, name)
-    const isMethod = typeof value === 'function' && !Object.hasOwn(request, name)
-    Reflect.set(copy, name, isMethod ? value.bind(request) : value)
-  } catch {
-    // Some getters always throw, such as those that `NextRequest` has removed.
+/** A field that the class only declares counts as missing. */
+function lacks(copy: Request, name: string): boolean {
+  const own = Object.getOwnPropertyDescriptor(copy, name)
+  return own ? own.writable === true && own.value === undefined : !(name in copy)
+}
+
+/** Getters and methods need the private fields of the original. A getter is not called here, since it may throw or start work. */
+function forwarded(
+  request: Request,
+  name: string,
+  member: PropertyDescriptor,
+  isOwn: boolean,
+): PropertyDescriptor {
+  const { enumerable = false } = member
+  if (!('value' in member)) {
+    return {
+      enumerable,
+      get: () => Reflect.get(request, name),
+      set: (next) => Reflect.set(request, name, next),
+    }
+  }
+  const value: unknown = Reflect.get(request, name)
+  return {
+    enumerable,
+    writable: true,
+    value: typeof value === 'function' && !isOwn ? value.bind(request) : value,
   }
 }

@@ -83,6 +83,14 @@ test('a request keeps what middleware has assigned, also to a field of its class
   expect(await seenIn(request, (copy) => [copy.user, copy._trace])).toEqual(['ann', 1])
 })
 
+test('a getter that the handler does not read is not called', async () => {
+  const get = vi.fn()
+  class UserRequest extends Request {}
+  Object.defineProperty(UserRequest.prototype, 'payload', { get })
+  await seenIn(Object.defineProperty(new UserRequest(keyed({}, 'hi')), 'user', { get }), () => 1)
+  expect(get).not.toHaveBeenCalled()
+})
+
 test('a request keeps the URL that a router has rewritten', async () => {
   const request = Object.defineProperty(keyed({}, 'hi'), 'url', { value: 'http://host/rewritten' })
   expect(await seenIn(request, (copy) => copy.url)).toBe('http://host/rewritten')
