@@ -106,7 +106,8 @@ export class HttpConnection extends Connection {
   #matchesHeader(message: Message, header: string | undefined): boolean {
     if (isResponse(message)) {
       const request = this.agent.requests.find(message.id)
-      if (request?.sessionId === undefined) return true
+      // The official clients for Python and Rust send no header here, and the ID identifies the request.
+      if (header === undefined || request?.sessionId === undefined) return true
       // The two differ for a subagent's request.
       return header === request.sessionId || header === sessionOf(request.message)
     }

@@ -95,7 +95,6 @@ describe('a permission request', () => {
     const { session, stream } = await newSession()
     agent.requestPermission(session, 'p1')
     await stream.until(({ messages }) => messages.length === 1)
-    expect(await post({ id: 'p1', result: CHOSEN })).toBe(400)
     expect(await post({ id: 'p1', result: CHOSEN }, 'another')).toBe(400)
     expect(agent.of('p1')).toEqual([])
     expect(await post({ id: 'p1', result: CHOSEN }, session)).toBe(202)

@@ -423,3 +423,17 @@ describe('createAcpBridge', () => {
     },
   )
 })
+
+it('a response needs no Acp-Session-Id, unlike a request, and is refused with a wrong one', async () => {
+  const { agent, newSession, post } = await scene().initialize()
+  const { session, stream } = await newSession()
+  agent.requestPermission(session, 'ask')
+  await stream.until(({ messages }) => messages.length === 1)
+  const response = { id: 'ask', result: { outcome: { outcome: 'cancelled' } } }
+  expect(
+    await post({ id: 1, method: 'session/prompt', params: { sessionId: session, prompt: [] } }, null),
+  ).toBe(400)
+  expect(await post(response, 'another')).toBe(400)
+  expect(await post(response, null)).toBe(202)
+  expect(agent.of('ask')).toMatchObject([response])
+})
