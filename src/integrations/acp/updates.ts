@@ -126,7 +126,8 @@ export const UPDATES: UpdateRules = {
   current_mode_update: {
     retention: 'current',
     operation: 'replace',
-    patchResult: ({ currentModeId }, { modes }) => ({ modes: { ...fieldsOf(modes), currentModeId } }),
+    patchResult: ({ currentModeId }, { modes }) =>
+      modes ? { modes: { ...fieldsOf(modes), currentModeId } } : {},
   },
 
   notice: { retention: 'live' },

@@ -123,7 +123,9 @@ export class SessionOpener {
     const mode = modesIn(change).find((reported) => !repeated.includes(reported))
     this.#result = withMode({ ...this.#result, ...patch(change, this.#result) }, mode)
     if (mode === undefined) return
-    for (const update of modeUpdates(this.#result)) this.#session.history.correctValue(update)
+    // An agent without `modes` may still have reported a mode in an update, which must not contradict the option.
+    const modes = this.#result.modes ?? { currentModeId: mode }
+    for (const update of modeUpdates({ ...this.#result, modes })) this.#session.history.correctValue(update)
   }
 
   /** Not to be called while there is a `requester`. Resolves with false if the agent should read the request but never will. */

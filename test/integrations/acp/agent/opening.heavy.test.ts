@@ -108,10 +108,8 @@ describe('a page that loads a live session', () => {
     await until(() => first.messages.some(({ params }) => params?.update?.configOptions))
     const load = await second.load(first.session)
     await until(() => second.responseTo(load) !== undefined)
-    expect(second.responseTo(load)?.result).toEqual({
-      modes: { currentModeId: 'plan' },
-      configOptions: [{ id: 'model' }],
-    })
+    expect(second.responseTo(load)?.result).toEqual({ configOptions: [{ id: 'model' }] })
+    expect(second.messages.flatMap(({ params }) => params?.update?.currentModeId ?? [])).toEqual(['plan'])
   })
 
   it('is told once if the history exceeded `maxTranscriptBytes`', async () => {

@@ -206,7 +206,11 @@ test.each(setupsOf(1))(
     const page = await site.create()
     await setMode(page, 'read-only')
     await setOption(page, 'bypass')
-    expect((await page.open()).result.modes).toEqual({ currentModeId: 'bypass' })
+    const later = await site.connect()
+    expect((await later.open()).result).toEqual({
+      configOptions: [expect.objectContaining({ currentValue: 'bypass' })],
+    })
+    expect(reportedModes(later)).toEqual(['bypass', 'bypass'])
     void page.prompt('a')
     await settle()
     expect(modes.ran).toEqual(['bypass'])
