@@ -5,6 +5,7 @@ import { mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSy
 import { createServer, type Server } from 'node:http'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { client, type Stream } from '@agentclientprotocol/sdk'
 import { WebSocketServer } from 'ws'
 import {
   type AcpBridge,
@@ -33,6 +34,7 @@ export class Deployment {
   readonly model: MockModel
   readonly #options: Partial<AcpBridgeOptions>
   readonly #proxy = createBlockingProxy()
+  #proxyUrl = ''
   #commandLine!: CommandLine
   #bridge!: AcpBridge
   #server!: Server
@@ -43,12 +45,9 @@ export class Deployment {
   /** By default, all clients belong to one signed-in user. */
   static async start(agent: Agent, options: Partial<AcpBridgeOptions> = {}): Promise<Deployment> {
     const deployment = new Deployment(agent, options, await MockModel.start())
-    deployment.model.escalates = !agent.isPermissive
-    deployment.#commandLine = configure(agent, {
-      home: join(deployment.#root, 'home'),
-      modelUrl: deployment.model.url,
-      proxyUrl: `http://127.0.0.1:${await listen(deployment.#proxy)}`,
-    })
+    deployment.model.escalates = agent.setting !== 'permissive'
+    deployment.#proxyUrl = `http://127.0.0.1:${await listen(deployment.#proxy)}`
+    deployment.configure(agent.setting)
     await deployment.#startBridge()
     return deployment
   }
@@ -57,7 +56,31 @@ export class Deployment {
     this.agent = agent
     this.#options = options
     this.model = model
+    model.cwd = this.cwd
     mkdirSync(this.cwd)
+  }
+
+  /** Applies to the agents that start from now on. */
+  configure(setting: Agent['setting'] = 'printed'): void {
+    this.#commandLine = configure(
+      { ...this.agent, setting },
+      { home: join(this.#root, 'home'), cwd: this.cwd, modelUrl: this.model.url, proxyUrl: this.#proxyUrl },
+    )
+  }
+
+  /** Runs the first turn of a session without the bridge, as an editor does, and returns the session's ID. */
+  async beginOverStdio(text: string): Promise<string> {
+    const stop = new AbortController()
+    const stream = this.#spawn(stop.signal) as Stream
+    const sessionId = await client({ name: 'editor' }).connectWith(stream, async (agent) => {
+      await agent.request('initialize', { protocolVersion: 1 })
+      const { sessionId } = await agent.request('session/new', { cwd: this.cwd, mcpServers: [] })
+      await agent.request('session/prompt', { sessionId, prompt: [{ type: 'text', text }] })
+      return sessionId
+    })
+    stop.abort()
+    await until(() => !this.processes.includes('running'), 'the agent to exit', WAIT_MS)
+    return sessionId
   }
 
   /** For each agent process that the current bridge has started, whether it is running. */

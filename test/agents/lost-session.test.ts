@@ -6,7 +6,7 @@ import { describe, expect, onTestFailed, onTestFinished, test } from 'vitest'
 import { Deployment } from './deployment.ts'
 import { words } from './model.ts'
 import { Page } from './page.ts'
-import { AGENTS, SKIPPED } from './programs.ts'
+import { AGENTS, CLAUDE_117, SKIPPED } from './programs.ts'
 
 const TIMEOUT_MS = 240_000
 const UNASKED = 'touch say unasked 3'
@@ -14,7 +14,7 @@ const UNASKED = 'touch say unasked 3'
 /** The release of the other tests reports the loss with -32002 in both versions. In version 2, 0.117 says to resume the session. */
 const CLAUDES = AGENTS.filter(({ name }) => name === 'claude').flatMap((agent) => [
   { ...agent, release: 'usual' },
-  { ...agent, release: '0.117', otherFile: 'claude-agent-acp-117/dist/index.js' },
+  { ...agent, release: '0.117', otherFile: CLAUDE_117 },
 ])
 
 describe.skipIf(SKIPPED !== undefined).each(CLAUDES)(
@@ -24,7 +24,7 @@ describe.skipIf(SKIPPED !== undefined).each(CLAUDES)(
     test.for(['while idle', 'during a turn'])(
       'continues for two clients after its process is killed %s',
       async (when) => {
-        const deployment = await Deployment.start({ ...agent, isPermissive: true })
+        const deployment = await Deployment.start({ ...agent, setting: 'permissive' })
         onTestFinished(() => deployment.close(), TIMEOUT_MS)
         onTestFailed(() => console.error(`The agent's stderr:\n${deployment.stderr}`))
         const laptop = await Page.open(deployment, 'http')

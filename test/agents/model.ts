@@ -3,7 +3,7 @@
  *
  * The prompt is its script. For `say cat 20` it streams `cat1 cat2 … cat20`. For `touch say cat 20` it first calls the agent's
  * shell tool to create `cat.txt`, which needs a permission. In place of `touch`, `run` also prints colored text, `write` creates the
- * file with the agent's file tool, and `edit` changes a file that `write` has created.
+ * file with the agent's file tool, and `edit` changes a file that `write` has created. `delegate` passes the script, with `write`, to a subagent.
  */
 
 import { EventEmitter, once } from 'node:events'
@@ -18,8 +18,8 @@ type Json = any
 interface Turn {
   /** The last user message. */
   readonly text: string
-  /** Whether a tool result follows that message. */
-  readonly hasRun: boolean
+  /** How many tool results follow that message. */
+  readonly results: number
   /** The names of the agent's tools. */
   readonly tools: readonly string[]
 }
@@ -37,6 +37,11 @@ interface Api {
   end(send: Send, id: string, text: string, hasCalled: boolean): void
 }
 
+interface ToolCall {
+  readonly tool: string
+  readonly input: Json
+}
+
 /** Sends a server-sent event. `name` is its `event` field, which only some APIs use. */
 type Send = (data: Json, name?: string) => void
 
@@ -45,7 +50,7 @@ const textOf = (content: Json): string =>
 
 function lastTurn(messages: Json[], isResult: (message: Json) => boolean, textIn: (message: Json) => string) {
   const at = messages.map((message) => message.role === 'user' && !isResult(message)).lastIndexOf(true)
-  return { text: textIn(messages[at] ?? {}), hasRun: messages.slice(at + 1).some(isResult) }
+  return { text: textIn(messages[at] ?? {}), results: messages.slice(at + 1).filter(isResult).length }
 }
 
 const USAGE = { prompt_tokens: 9, completion_tokens: 9, total_tokens: 18 }
@@ -177,7 +182,9 @@ const openAiResponses: Api = {
     ...lastTurn(
       input,
       ({ type }) => /_output$/.test(type),
-      ({ content }) => textOf(content),
+      // The text of Codex's `/goal` is in an earlier item.
+      ({ content }) =>
+        (input.find(({ name }: Json) => name === 'goal_objective')?.output ?? '') + textOf(content),
     ),
     tools: (tools ?? []).map(({ name }: Json) => name),
   }),
@@ -192,11 +199,12 @@ const openAiResponses: Api = {
     const position = { item_id: `message-${id}`, output_index: 0, content_index: 0 }
     send({ type: 'response.output_text.delta', ...position, delta }, 'response.output_text.delta')
   },
-  call: (send, id, name, { command }, escalates) => {
+  call: (send, id, name, { command, ...rest }, escalates) => {
     const escalation = escalates && { sandbox_permissions: 'require_escalated', justification: 'Needed' }
     const input = name === 'exec_command' ? { cmd: command } : { command }
-    const args = JSON.stringify({ ...input, ...escalation })
-    const item = { type: 'function_call', id: `item-${id}`, call_id: `call-${id}`, name, arguments: args }
+    const args = JSON.stringify(command ? { ...input, ...escalation } : rest)
+    const call = { name, arguments: args, ...(!command && { namespace: 'multi_agent_v1' }) }
+    const item = { type: 'function_call', id: `item-${id}`, call_id: `call-${id}`, ...call }
     send({ type: 'response.output_item.done', output_index: 1, item }, 'response.output_item.done')
   },
   end: (send, id, text) => {
@@ -211,7 +219,25 @@ const openAiResponses: Api = {
 const APIS = [openAiChat, gemini, anthropic, openAiResponses]
 
 /** The last script in a message. Agents add text of their own to the prompt. */
-const SCRIPT = /(?:(touch|run|write|edit) )?say ([a-z]+) (\d+)(?![\s\S]*say [a-z]+ \d+)/
+const SCRIPT = /(?:(touch|run|write|edit|delegate) )?say ([a-z]+) (\d+)(?![\s\S]*say [a-z]+ \d+)/
+
+/** The calls that start a subagent: of Claude, Gemini, Qwen, whose tool must be looked up first, or Codex. */
+function delegation(prompt: string, tools: readonly string[]): ToolCall[] {
+  const task = {
+    description: 'Look into it',
+    prompt,
+    subagent_type: 'general-purpose',
+    run_in_background: false,
+  }
+  if (tools.includes('Agent')) return [{ tool: 'Agent', input: task }]
+  if (tools.includes('invoke_agent'))
+    return [{ tool: 'invoke_agent', input: { agent_name: 'generalist', prompt } }]
+  if (!tools.includes('tool_call')) return [{ tool: 'spawn_agent', input: { message: prompt } }]
+  return [
+    { tool: 'tool_search', input: { query: 'select:agent' } },
+    { tool: 'tool_call', input: { name: 'agent', arguments: task } },
+  ]
+}
 
 /** The tool call for a script's first word. Codex has no file tools, and recognizes a patch in a command. */
 function toolCall(action: string, name: string, cwd: string, tools: readonly string[], shell: string) {
@@ -256,6 +282,8 @@ export class MockModel {
   escalates = true
   /** The JSON body of the last request for a turn, rather than for a title or a summary. */
   lastRequest = ''
+  /** The names of the `write` scripts for which the agent has returned a result, whether or not it wrote the file. */
+  readonly attemptedWrites = new Set<string>()
 
   static async start(): Promise<MockModel> {
     const model = new MockModel()
@@ -296,16 +324,20 @@ export class MockModel {
     const shell = turn.tools.find((tool) => api.shells.test(tool))
     // A request without a shell tool is for a title or a summary, and may quote the prompt.
     const [, action, name = 'ok', count = 1] = (shell && SCRIPT.exec(turn.text)) || []
-    const mustCall = shell !== undefined && action !== undefined && !turn.hasRun
+    const calls =
+      action === 'delegate'
+        ? delegation(`write say ${name} 1`, turn.tools)
+        : [action && shell ? toolCall(action, name, this.cwd, turn.tools, shell) : undefined]
+    const call = calls[turn.results]
+    if (action === 'write' && !call) this.attemptedWrites.add(name)
     const send: Send = (data, event) => {
       const text = typeof data === 'string' ? data : JSON.stringify(data)
       res.write(`${event ? `event: ${event}\n` : ''}data: ${text}\n\n`)
     }
     res.writeHead(200, { 'content-type': 'text/event-stream' })
     api.begin(send, id)
-    if (mustCall) {
-      const { tool, input } = toolCall(action, name, this.cwd, turn.tools, shell)
-      api.call(send, id, tool, input, this.escalates)
+    if (call) {
+      api.call(send, id, call.tool, call.input, this.escalates)
     } else {
       for (let n = 1; n <= Number(count) && !res.destroyed; n++) {
         while (n > (this.#holds.get(name) ?? Infinity)) await once(this.#events, 'hold')
@@ -313,7 +345,7 @@ export class MockModel {
         await setImmediate()
       }
     }
-    api.end(send, id, mustCall ? '' : words(name, Number(count)), mustCall)
+    api.end(send, id, call ? '' : words(name, Number(count)), call !== undefined)
     res.end()
   }
 }

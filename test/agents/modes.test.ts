@@ -25,7 +25,7 @@ for (const agent of AGENTS.filter(({ name }) => name in STRICT_MODES)) {
     { timeout: TIMEOUT_MS },
     () => {
       async function deploy() {
-        const deployment = await Deployment.start({ ...agent, isPermissive: true })
+        const deployment = await Deployment.start({ ...agent, setting: 'permissive' })
         onTestFinished(() => deployment.close(), TIMEOUT_MS)
         onTestFailed(() => console.error(`The agent's stderr:\n${deployment.stderr}`))
         return { deployment, exists: (name: string) => existsSync(join(deployment.cwd, `${name}.txt`)) }

@@ -46,6 +46,8 @@ export class Page {
   /** The method of each request without a response, by ID. */
   readonly #pending = new Map<number, string>()
   readonly #mayFail = new Set<number>()
+  /** The page does not display their updates. */
+  readonly #subagents = new Set<string>()
   #nextId = 0
   #failure: unknown
 
@@ -251,6 +253,8 @@ export class Page {
     else if (method === '_resumable_bus/history') this.view = new View()
     else if (method === '_resumable_bus/turn' && this.version === 1) this.#setState(params)
     else if (method === 'session/update') {
+      if (params.update.sessionUpdate === 'subagent_update') this.#subagents.add(params.update.sessionId)
+      if (this.#subagents.has(params.sessionId)) return
       if (params.sessionId !== this.sessionId && this.sessionId !== '')
         throw new Error('an update of another session')
       if (params.update.sessionUpdate === 'state_update') this.#setState(params.update)

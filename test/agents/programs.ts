@@ -1,9 +1,9 @@
 /* How to start each agent: with a private home directory, a minimal environment, and the mock model as its only server. */
 
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { binaryOf } from '../runtimes/installed.ts'
-import { printedSetting, type StartSetting } from './printed-setting.ts'
+import { printedProjectSetting, printedSetting, type StartSetting } from './printed-setting.ts'
 
 const INSTALL =
   'npm install --prefix test/agents --ignore-scripts --no-package-lock && node test/runtimes/install-conda.mjs node-22'
@@ -28,7 +28,7 @@ interface Program extends Behavior {
   readonly args?: readonly string[]
   /** Whether it is a native executable. The others run on Node.js 22. */
   readonly isBinary?: boolean
-  /** Starts it in a mode that asks for no permission. Otherwise, it gets the guide's setting. */
+  /** Starts it in a mode that asks for no permission. */
   readonly permissive?: StartSetting
   env(modelUrl: string): Record<string, string>
   /** Files to create in its home directory. */
@@ -37,7 +37,6 @@ interface Program extends Behavior {
 
 const PROGRAMS: Record<string, Program> = {
   qwen: {
-    holdsSessions: true,
     version: 1,
     file: '@qwen-code/qwen-code/cli-entry.js',
     args: ['--acp'],
@@ -110,8 +109,7 @@ const PROGRAMS: Record<string, Program> = {
       DISABLE_ERROR_REPORTING: '1',
       DISABLE_TELEMETRY: '1',
     }),
-    // The user's own settings, which the guide's folder replaces.
-    config: () => ({ '.claude/settings.json': { permissions: { defaultMode: 'acceptEdits' } } }),
+    permissive: { files: { '.claude/settings.json': { permissions: { defaultMode: 'acceptEdits' } } } },
   },
   codex: {
     holdsSessions: true,
@@ -124,8 +122,6 @@ const PROGRAMS: Record<string, Program> = {
       '.codex/config.toml': `
 model = "small"
 model_provider = "local"
-approval_policy = "on-request"
-sandbox_mode = "read-only"
 check_for_update_on_startup = false
 web_search = "disabled"
 [model_providers.local]
@@ -167,11 +163,14 @@ export interface Agent extends Behavior {
   readonly name: string
   /** The protocol version that its clients offer. */
   readonly offer: 1 | 2
-  /** Its sessions start in a mode in which it writes without asking. */
-  readonly isPermissive?: boolean
+  /** Default: the guide's setting. `project` is its alternative for Claude, and with `permissive` an agent writes without asking. */
+  readonly setting?: 'printed' | 'project' | 'none' | 'permissive'
   /** The entry point of another release, relative to `node_modules`. */
   readonly otherFile?: string
 }
+
+/** A later release of Claude's adapter than the one that most tests use. */
+export const CLAUDE_117 = 'claude-agent-acp-117/dist/index.js'
 
 /** The other agents are tested too if they are installed. */
 export const AGENTS: readonly Agent[] = [
@@ -195,6 +194,7 @@ export const SKIPPED =
 
 interface Surroundings {
   readonly home: string
+  readonly cwd: string
   readonly modelUrl: string
   /** The proxy for every host but 127.0.0.1. */
   readonly proxyUrl: string
@@ -208,15 +208,21 @@ export interface CommandLine {
 
 /** Writes an agent's configuration into its home directory, and returns its command line. */
 export function configure(
-  { name, isPermissive = false, otherFile }: Agent,
-  { home, modelUrl, proxyUrl }: Surroundings,
+  { name, setting: kind = 'printed', otherFile }: Agent,
+  { home, cwd, modelUrl, proxyUrl }: Surroundings,
 ): CommandLine {
   const { file, args: usualArgs = [], permissive, isBinary, env, config } = PROGRAMS[name] as Program
-  for (const [path, content] of Object.entries(config?.(modelUrl) ?? {})) {
-    mkdirSync(dirname(join(home, path)), { recursive: true })
-    writeFileSync(join(home, path), typeof content === 'string' ? content : JSON.stringify(content))
+  mkdirSync(home, { recursive: true })
+  const setting = {
+    printed: () => printedSetting(name, home),
+    project: () => printedProjectSetting(cwd),
+    none: () => undefined,
+    permissive: () => permissive,
+  }[kind]()
+  for (const [path, content] of Object.entries({ ...config?.(modelUrl), ...setting?.files })) {
+    mkdirSync(dirname(resolve(home, path)), { recursive: true })
+    writeFileSync(resolve(home, path), typeof content === 'string' ? content : JSON.stringify(content))
   }
-  const setting = isPermissive ? permissive : printedSetting(name, home)
   const args = [...usualArgs, ...(setting?.args ?? [])]
   const proxies = { HTTP_PROXY: proxyUrl, HTTPS_PROXY: proxyUrl, ALL_PROXY: proxyUrl, NO_PROXY: '127.0.0.1' }
   const program = join(MODULES, otherFile ?? file)

@@ -277,7 +277,7 @@ describeOnNode24('owners', () => {
       const settings = passed.map(({ HOME }) => join(HOME, '.claude/settings.json'))
       writeFileSync(settings[0] as string, '{}')
       await connectAgent({ owner: 'ann' })
-      const strict = { permissions: { defaultMode: 'default' } }
+      const strict = { permissions: { defaultMode: 'default', disableAutoMode: 'disable' } }
       expect(settings.map((file) => JSON.parse(readFileSync(file, 'utf8')))).toEqual([{}, strict, strict])
     })
   })
