@@ -21,7 +21,7 @@ describeInBrowser("the guide's page", () => {
     model.cwd = cwd
     model.hold('endless', 1)
     const proxyUrl = `http://127.0.0.1:${await listen(proxy)}`
-    const commandLine = configure(agent, { home, modelUrl: model.url, proxyUrl })
+    const commandLine = configure(agent, { home, cwd, modelUrl: model.url, proxyUrl })
     const app = await startGuidePage(project(), browser, {
       version: agent.version,
       cwd,
