@@ -1,7 +1,7 @@
 /** The chat's server: one handler behind `resumable`, the messages so far, and a door for the Cut button. Loopback only. */
 import { createServer } from 'node:http'
 import { fileURLToPath } from 'node:url'
-import { createUIMessageStreamResponse, generateId, isStepCount, streamText, toUIMessageStream } from 'ai'
+import { createUIMessageStreamResponse, isStepCount, streamText, toUIMessageStream } from 'ai'
 import { build } from 'esbuild'
 import { Hono } from 'hono'
 import { resumable } from 'resumable-bus/fetch'
@@ -43,8 +43,10 @@ async function bundlePage() {
 
 function chatApp() {
   const chats = new Map()
-  const load = async (id) => chats.get(id) ?? []
-  const save = async (id, messages) => {
+  // An empty response is still running, and the page gets it by joining.
+  const load = async (id) => chats.get(id)?.filter(({ parts }) => parts.length > 0) ?? []
+  const update = async (id, change) => {
+    const messages = change(chats.get(id) ?? [])
     chats.delete(id)
     chats.set(id, messages)
     if (chats.size > MAX_CHATS) chats.delete(chats.keys().next().value)
@@ -55,7 +57,7 @@ function chatApp() {
   const answer = resumable(
     async (request) => {
       const body = await request.json()
-      const turn = await beginTurn(body.id, body, { load, save })
+      const turn = await beginTurn(body, (change) => update(body.id, change))
       if (turn instanceof Response) return turn
       const run = ++runs
       const result = streamText({
@@ -68,7 +70,6 @@ function chatApp() {
       const stream = toUIMessageStream({
         stream: result.stream,
         originalMessages: turn.originalMessages,
-        generateMessageId: generateId,
         messageMetadata: ({ part }) => (part.type === 'start' ? { run } : undefined),
         onEnd: turn.onEnd,
       })

@@ -1,10 +1,11 @@
 /** Every copy of the chat component in Chromium, against a model that writes only when the test tells it to. */
 
 import { once } from 'node:events'
+import { createRequire } from 'node:module'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { createUIMessageStream, createUIMessageStreamResponse, type UIMessage } from 'ai'
-import { build } from 'esbuild'
+import { build, type Plugin } from 'esbuild'
 import express from 'express'
 import type { Browser, Route } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
@@ -42,16 +43,35 @@ const AFTER_APPROVAL = after({ ...CALL, state: 'approval-responded', approval: {
 
 const textOf = ({ parts }: UIMessage) => parts.map((part) => (part.type === 'text' ? part.text : '')).join('')
 
+/** `useChat`, as an app with client-side tools calls it. With `followsUp` in the URL, it continues the first response. */
+const USE_CHAT = `
+  import { useChat as original } from ${JSON.stringify(createRequire(import.meta.url).resolve('@ai-sdk/react'))}
+  let followUps = location.search.includes('followsUp') ? 1 : 0
+  export const useChat = (options) => original({ ...options, sendAutomaticallyWhen: () => followUps-- > 0 })
+`
+
+const withFollowUps: Plugin = {
+  name: 'follow-ups',
+  setup(build) {
+    build.onResolve({ filter: /^@ai-sdk\/react$/ }, () => ({ path: 'use-chat', namespace: 'test' }))
+    build.onLoad({ filter: /./, namespace: 'test' }, () => ({
+      contents: USE_CHAT,
+      resolveDir: import.meta.dirname,
+    }))
+  },
+}
+
 async function bundle(contents: string): Promise<string> {
   const { outputFiles } = await build({
     stdin: { contents, resolveDir: import.meta.dirname, loader: 'jsx' },
     // An alias resolves from the working directory, so the examples need not be installed.
     absWorkingDir: import.meta.dirname,
     alias: {
-      ...Object.fromEntries(['ai', '@ai-sdk/react', 'react', 'react-dom'].map((name) => [name, name])),
+      ...Object.fromEntries(['ai', 'react', 'react-dom'].map((name) => [name, name])),
       'resumable-bus/fetch': join(import.meta.dirname, '../../src/integrations/fetch/index.ts'),
       'next/link': 'data:text/javascript,export default "a"',
     },
+    plugins: [withFollowUps],
     bundle: true,
     format: 'esm',
     jsx: 'automatic',
@@ -188,6 +208,15 @@ describeInBrowser('the chat component', () => {
       await page.fill('input', 'Next')
       await click('Send')
       await expect.poll(() => requests.slice(1), PATIENCE).toEqual([['Where?', 'one two ', 'Next']])
+    })
+
+    it('starts a run for the follow-up of a response that it has joined', async () => {
+      const { page, url, requests, startRun, finish, shows } = await scene(AFTER_OUTPUT)
+      await startRun()
+      await page.goto(`${url}&followsUp`)
+      await shows('one two')
+      finish()
+      await expect.poll(() => requests.slice(1), PATIENCE).toEqual([['Where?', 'one two three']])
     })
 
     it('starts no run and shows no error if there is none to join after a tool', async () => {

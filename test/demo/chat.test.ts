@@ -70,6 +70,7 @@ describeInBrowser('the page of the chat example', () => {
     const second = await page.context().newPage()
     await second.goto(page.url())
     await Promise.all([waitForWords('You wrote'), waitForWords('You wrote', second)])
+    expect(await page.locator('.assistant').count()).toBe(1)
     gate.allow(Infinity)
     await Promise.all([waitForWords(LAST_WORDS), waitForWords(LAST_WORDS, second)])
     expect(await answer()).toBe(await answer(second))

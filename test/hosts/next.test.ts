@@ -117,6 +117,11 @@ describeOnNode24('the Next.js example', () => {
       await expectWholeResponseOfOneCall(page)
     })
 
+    test('renders no blank message on the server for the running response', async () => {
+      const html = await (await page.request.get('/')).text()
+      expect(html.match(/<li class="\w+"/g)).toEqual(['<li class="user"'])
+    })
+
     test('lets a second tab read along, even after the first has left', async () => {
       const tab = await openSecondTab()
       await leaveChat(page)

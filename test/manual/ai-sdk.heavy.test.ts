@@ -17,7 +17,7 @@ test('a chat that joins a run after a tool approval keeps the saved part of the 
     },
   })
   const { transport } = evaluate<{ transport: ai.ChatTransport<ai.UIMessage> }>(
-    `${printedWith(PAGE, 'useChat(').split('export ')[0]} export { transport }`,
+    printedWith(PAGE, 'useChat(').split('export async function load')[0] as string,
     {
       ai,
       'resumable-bus/fetch': {

@@ -16,20 +16,7 @@ export const textOf = ({ parts }: ai.UIMessage): string =>
     )
     .join('')
 
-/** What a database has after `save`. */
-export const SAVES = {
-  'replaces the chat': (messages) => messages,
-  'skips empty messages': (messages) => messages.filter((message) => textOf(message) !== ''),
-  'drops step markers': (messages) =>
-    messages.map((message) => ({
-      ...message,
-      parts: message.parts.filter(({ type }) => type !== 'step-start'),
-    })),
-  'only inserts': (messages, rows) => [
-    ...rows,
-    ...messages.filter(({ id }) => rows.every((row) => row.id !== id)),
-  ],
-} satisfies Record<string, (messages: ai.UIMessage[], rows: ai.UIMessage[]) => ai.UIMessage[]>
+export type Change = (saved: ai.UIMessage[]) => ai.UIMessage[]
 
 /**
  * The model responds to `Q1` with `A1.`. It pauses before the period for `Q1 slow` and before any text for `Q1 late`,
@@ -37,7 +24,7 @@ export const SAVES = {
  * The tool of `Q1 pay slowly` pauses too. `release` ends all pauses.
  * If such a slow or late question is asked again, the model responds with `A1'.` at once.
  */
-export function chatServer({ save = 'replaces the chat' as keyof typeof SAVES, hasOwnIds = false } = {}) {
+export function chatServer({ hasOwnIds = false } = {}) {
   const paused: (() => void)[] = []
   const pause = (signal?: AbortSignal) =>
     new Promise<void>((resolve) => {
@@ -111,50 +98,44 @@ export function chatServer({ save = 'replaces the chat' as keyof typeof SAVES, h
 
   let stored = '[]'
   const saved = (): ai.UIMessage[] => JSON.parse(stored)
+  /** What a page loads. */
+  const shown = () => saved().filter(({ parts }) => parts.length > 0)
   const database = {
     /** Makes the next save after a response fail. */
     losesResponse: false,
-    async load() {
-      const messages = saved()
-      await settle(1)
-      return messages
-    },
-    async save(_: string, messages: ai.UIMessage[]) {
+    async update(name: string, change: Change): Promise<void> {
+      const before = stored
+      const messages = change(saved())
       await settle(1)
       if (database.losesResponse && textOf(messages.at(-1) as ai.UIMessage).endsWith('.')) {
         database.losesResponse = false
         throw new Error('the database is down')
       }
-      stored = JSON.stringify(SAVES[save](messages, saved()))
+      if (stored !== before) return database.update(name, change)
+      stored = JSON.stringify(messages)
     },
+    replace: (messages: ai.UIMessage[]) => database.update('', () => messages),
   }
 
-  const locks = new Map()
-  /** Processes share only the database and its locks. */
-  function startProcess() {
-    const { beginTurn } = evaluate<{ beginTurn(...args: unknown[]): unknown }>(
-      recipeFile('ai-sdk/saved-chat.ts').replace(/^const locks = .*/m, "import { locks } from 'database'"),
-      { ai, database: { locks } },
-    )
+  /** Processes share only the database. */
+  function startProcess(storage: Pick<typeof database, 'update'> = database) {
     const { createChat } = evaluate<{ createChat(options: object): fetchModule.Resumable<[]> }>(
-      recipeFile('ai-sdk/create-chat.ts'),
+      recipeFile('ai-sdk/create-chat.ts').replace(
+        /^async function update\(.*?^}$/ms,
+        "import { update } from 'storage'",
+      ),
       {
         ai: { ...ai, streamText, ...(hasOwnIds && { toUIMessageStream }) },
         'resumable-bus/fetch': fetchModule,
-        './saved-chat.ts': {
-          beginTurn: (name: string, body: object) =>
-            beginTurn(name, body, {
-              load: database.load,
-              save: (name: string, messages: ai.UIMessage[]) => database.save(name, messages),
-            }),
-        },
+        './saved-chat.ts': evaluate(recipeFile('ai-sdk/saved-chat.ts'), { ai }),
+        storage,
       },
     )
     return createChat({ onError() {} })
   }
   const firstProcess = startProcess()
 
-  function openTab(route = firstProcess) {
+  function openTab(route = firstProcess, id = 'chat') {
     const chatFetch = fetchModule.resumingFetch({
       onAbort: 'detach',
       assumeResumable: true,
@@ -165,7 +146,7 @@ export function chatServer({ save = 'replaces the chat' as keyof typeof SAVES, h
       headers: { cookie: 'ada' },
       fetch: chatFetch,
     })
-    const chat = new Chat({ id: 'chat', transport, messages: saved() })
+    const chat = new Chat({ id, transport, messages: shown() })
     return {
       chat,
       stop: () => Promise.all([chatFetch.stop(), chat.stop()]),

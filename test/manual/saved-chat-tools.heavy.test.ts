@@ -18,14 +18,12 @@ const responded = (approved: boolean) =>
   call('pay', { state: 'approval-responded', approval: { id: 'a', approved } })
 const REUSED = { toolCallId: 'call_0' }
 
+const updateOf = (saved: object[]) => async (change: (saved: object[]) => unknown) => void change(saved)
+
 /** Sends the page's copy of a saved response, and returns the parts of the prompt or the error status. */
 async function send(saved: object[], copy: object[], ...later: object[]) {
   const chat = (parts: object[]) => [question('Q1'), { id: 'A1', role: 'assistant', parts }]
-  const turn = await beginTurn(
-    'chat',
-    { messages: [...chat(copy), ...later] },
-    { load: () => chat(saved), save() {} },
-  )
+  const turn = await beginTurn({ messages: [...chat(copy), ...later] }, updateOf(chat(saved)))
   if (turn instanceof Response) return turn.status
   return turn.prompt
     .flatMap(({ content }) => content as { type: string; text?: string; toolName?: string }[])
@@ -77,9 +75,9 @@ test('a response that repeats an ID is refused, since its continuation would rep
 
 test('an edit replaces the first of two saved questions with its ID, as on the page', async () => {
   const messages = [{ ...question('Q2'), id: 'Q1' }]
-  const storage = { load: () => [question('Q1'), question('Q1')], save() {} }
-  expect(await beginTurn('chat', { messages, messageId: 'Q1' }, storage)).toMatchObject({
-    originalMessages: messages,
+  const update = updateOf([question('Q1'), question('Q1')])
+  expect(await beginTurn({ messages, messageId: 'Q1' }, update)).toMatchObject({
+    originalMessages: [...messages, { role: 'assistant', parts: [] }],
   })
 })
 

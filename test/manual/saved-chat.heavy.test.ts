@@ -5,7 +5,7 @@ import fc from 'fast-check'
 import { describe, expect, test, vi } from 'vitest'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 import { settle, until } from '../support/until.ts'
-import { chatServer, SAVES, textOf } from './chat-recipe.ts'
+import { chatServer, textOf } from './chat-recipe.ts'
 
 vi.setConfig({ testTimeout: PROPERTY_TIMEOUT })
 
@@ -34,15 +34,10 @@ const steps = fc.array(
 const isAnswered = (messages: UIMessage[], at: number) =>
   messages[at + 1]?.role === 'assistant' && textOf(messages[at + 1] as UIMessage) !== ''
 
-const setups = fc.record({
-  save: fc.constantFrom('replaces the chat', 'skips empty messages', 'drops step markers'),
-  processes: fc.constantFrom(1, 2),
-})
-
 test('two tabs lose an answered turn only to an edit or regeneration, and run no tool twice', () =>
   fc.assert(
-    fc.asyncProperty(setups, steps, async ({ save, processes }, plan) => {
-      const server = chatServer({ save })
+    fc.asyncProperty(fc.constantFrom(1, 2), steps, async (processes, plan) => {
+      const server = chatServer()
       const routes = [undefined, processes === 2 ? server.startProcess() : undefined]
       const tabs = routes.map((route) => server.openTab(route))
       /** Responses that stay in progress until their tab acts again. */
@@ -77,12 +72,7 @@ test('two tabs lose an answered turn only to an edit or regeneration, and run no
         const text = `Q${number}${action === 'pay' ? ' pay' : action === 'start' ? ' slow' : ''}`
         if (action === 'ask' || action === 'pay' || action === 'start') {
           await pausing(chat.sendMessage({ text }))
-          expect(
-            server
-              .saved()
-              .map(textOf)
-              .at(action === 'start' ? -1 : -2),
-          ).toBe(text)
+          expect(server.saved().map(textOf).at(-2)).toBe(text)
           expect(chat.error).toBeUndefined()
         } else if (action === 'approve') await tab.approve()
         else if (action === 'reload') tabs[index] = server.openTab(routes[index])
@@ -161,6 +151,12 @@ describe.each(['the same process', 'another process'])('while a response runs, a
     expect(await finish()).toBe('Q1 slow | A1. | Q2 | A2.')
   })
 
+  test('regenerates it for good', async () => {
+    const { newTab, finish } = await startResponse()
+    await newTab.regenerate()
+    expect(await finish()).toBe("Q1 slow | A1'.")
+  })
+
   test('replaces it by an edit', async () => {
     const { newTab, finish } = await startResponse()
     await newTab.sendMessage({ text: 'Q2', messageId: `${newTab.messages[0]?.id}` })
@@ -174,14 +170,14 @@ describe.each(['the same process', 'another process'])('while a response runs, a
   })
 })
 
-test('a response that ends after its regeneration is not saved', async () => {
-  const { openTab, paused, release, savedText } = chatServer()
+test('a chat that is deleted during its first response stays deleted', async () => {
+  const { openTab, paused, release, saved, database } = chatServer()
   const asked = openTab().chat.sendMessage({ text: 'Q1 slow' })
   await until(() => paused.length > 0)
-  await openTab().chat.regenerate()
+  await database.replace([])
   release()
   await asked
-  expect(savedText()).toBe("Q1 slow | A1'.")
+  expect(saved()).toEqual([])
 })
 
 test('an empty response does not replace its regeneration from another process', async () => {
@@ -201,9 +197,9 @@ test('a question that was stopped before any text stays, and the model gets no e
   void tab.chat.sendMessage({ text: 'Q1 late' })
   await until(() => paused.length > 0 && tab.chat.messages.length === 2)
   await tab.stop()
-  await until(() => savedText() === 'Q1 late | ')
+  await until(() => savedText() === 'Q1 late')
   await tab.chat.sendMessage({ text: 'Q2' })
-  expect([savedText(), promptRoles()]).toEqual(['Q1 late |  | Q2 | A2.', 'user user'])
+  expect([savedText(), promptRoles()]).toEqual(['Q1 late | Q2 | A2.', 'user user'])
 })
 
 test('an old tab does not restore a response that was regenerated', async () => {
@@ -213,18 +209,6 @@ test('an old tab does not restore a response that was regenerated', async () => 
   await openTab().chat.regenerate()
   await chat.sendMessage({ text: 'Q2' })
   expect(savedText()).toBe('Q1 | A1. | Q2 | A2.')
-})
-
-test('the model gets a response once, even if its row follows a later turn', async () => {
-  const { openTab, paused, release, promptRoles } = chatServer({ save: 'only inserts' })
-  const { chat } = openTab()
-  const asked = chat.sendMessage({ text: 'Q1 slow' })
-  await until(() => paused.length > 0)
-  await openTab().chat.sendMessage({ text: 'Q2' })
-  release()
-  await asked
-  await chat.sendMessage({ text: 'Q3' })
-  expect(promptRoles().match(/assistant/g)).toHaveLength(2)
 })
 
 test.each(['Q1', 'Q3'])(
@@ -246,13 +230,13 @@ test('an old tab cannot approve a call again while its response is regenerated',
   await tab.chat.sendMessage({ text: 'Q1 pay' })
   const old = openTab()
   await tab.approve()
-  await database.save('', (await database.load()).slice(0, 1))
+  await database.update('', (saved) => saved.slice(0, 1))
   await old.approve()
   expect([old.chat.error, payments.length]).toMatchObject([{ statusCode: 409 }, 1])
 })
 
 test('an old tab does not restore its response to a question that was edited', async () => {
-  const { openTab, savedText } = chatServer({ save: 'skips empty messages' })
+  const { openTab, savedText } = chatServer()
   const { chat } = openTab()
   await chat.sendMessage({ text: 'Q1' })
   await openTab().chat.sendMessage({ text: 'Q2 huge', messageId: `${chat.messages[0]?.id}` })
@@ -273,7 +257,7 @@ test('a page can delete a question that the model refused, and other messages on
   const { openTab, savedText } = chatServer()
   const { chat } = openTab()
   for (const text of ['Q1', 'Q2 huge']) await chat.sendMessage({ text })
-  await until(() => savedText() === 'Q1 | A1. | Q2 huge | ')
+  await until(() => savedText() === 'Q1 | A1. | Q2 huge')
   chat.messages = []
   await chat.sendMessage({ text: 'Q3' })
   expect(savedText()).toBe('Q1 | A1. | Q3 | A3.')
@@ -284,7 +268,7 @@ test('a page can delete a question that the model refused, and other messages on
 test('overwrite replaces stored messages that have another format', async () => {
   const { openTab, savedText, database } = chatServer()
   const { chat } = openTab()
-  await database.save('', [{ id: 'old', role: 'assistant', content: 'text' } as never])
+  await database.replace([{ id: 'old', role: 'assistant', content: 'text' } as never])
   await chat.sendMessage({ text: 'Q1' }, { body: { overwrite: true } })
   expect(savedText()).toBe('Q1 | A1.')
 })
@@ -293,7 +277,7 @@ test('the retry of a failed question gets a 409 if another tab has asked since',
   const { openTab, savedText } = chatServer()
   const { chat } = openTab()
   await chat.sendMessage({ text: 'Q1 huge' })
-  await until(() => savedText() === 'Q1 huge | ')
+  await until(() => savedText() === 'Q1 huge')
   await openTab().chat.sendMessage({ text: 'Q2' })
   await chat.sendMessage()
   expect([chat.error, savedText()]).toMatchObject([{ statusCode: 409 }, expect.stringContaining('Q2')])
@@ -309,68 +293,42 @@ test('a retry gets a 409 if another tab has retried the question, and asked agai
   expect([chat.error, savedText()]).toMatchObject([{ statusCode: 409 }, 'Q1 | A1. | Q2 | A2.'])
 })
 
-describe.each(Object.keys(SAVES) as (keyof typeof SAVES)[])('with a save that %s', (save) => {
-  test.each([false, true])('each response is saved (with its own ID: %s)', async (hasOwnIds) => {
-    const { openTab, savedText } = chatServer({ save, hasOwnIds })
-    const { chat } = openTab()
-    for (const text of ['Q1', 'Q2']) await chat.sendMessage({ text })
-    expect(savedText()).toBe('Q1 | A1. | Q2 | A2.')
-  })
-
-  test.each([false, true])(
-    'the next question restores a response whose save failed (with its own ID: %s)',
-    async (hasOwnIds) => {
-      const { openTab, savedText, database } = chatServer({ save, hasOwnIds })
-      const { chat } = openTab()
-      database.losesResponse = true
-      await chat.sendMessage({ text: 'Q1' })
-      expect(savedText()).toBe('Q1')
-      await chat.sendMessage({ text: 'Q2' })
-      expect(savedText()).toBe('Q1 | A1. | Q2 | A2.')
-    },
-  )
-
-  test('the chat recovers when the page deletes a question that the model refused', async () => {
-    const { openTab, savedText } = chatServer({ save })
-    const { chat } = openTab()
-    await chat.sendMessage({ text: 'Q1 huge' })
-    await settle(10)
-    chat.messages = []
-    for (const text of ['Q2', 'Q3']) await chat.sendMessage({ text })
-    expect(savedText()).toContain('Q2 | A2. | Q3 | A3.')
-  })
+test.each([false, true])('each response is saved (with its own ID: %s)', async (hasOwnIds) => {
+  const { openTab, savedText } = chatServer({ hasOwnIds })
+  const { chat } = openTab()
+  for (const text of ['Q1', 'Q2']) await chat.sendMessage({ text })
+  expect(savedText()).toBe('Q1 | A1. | Q2 | A2.')
 })
 
-test.each(['replaces the chat', 'drops step markers'] as const)(
-  'the next question restores what followed a tool call, with a save that %s',
-  async (save) => {
-    const { openTab, savedText, database } = chatServer({ save })
-    const tab = openTab()
-    await tab.chat.sendMessage({ text: 'Q1 pay' })
-    database.losesResponse = true
-    await tab.approve()
-    expect(savedText()).toBe('Q1 pay | A1.[approval-responded]')
-    for (const text of ['Q2', 'Q3']) await tab.chat.sendMessage({ text })
-    expect(savedText()).toBe('Q1 pay | A1.[paid]done. | Q2 | A2. | Q3 | A3.')
-  },
-)
-
-test('the response to an edit is saved even if the database cannot save the edit', async () => {
-  const { openTab, savedText } = chatServer({ save: 'only inserts' })
+test('the next question restores a response whose save failed', async () => {
+  const { openTab, savedText, database } = chatServer()
   const { chat } = openTab()
+  database.losesResponse = true
   await chat.sendMessage({ text: 'Q1' })
-  await chat.sendMessage({ text: 'Q2', messageId: `${chat.messages[0]?.id}` })
-  expect(savedText()).toBe('Q1 | A1. | A2.')
-})
-
-test('a response is saved even if a replica does not have its question yet', async () => {
-  const { openTab, saved, savedText, database } = chatServer()
-  const { chat } = openTab()
-  await chat.sendMessage({ text: 'Q1' })
-  const replica = saved()
-  database.load = async () => structuredClone(replica)
+  expect(savedText()).toBe('Q1 | ')
   await chat.sendMessage({ text: 'Q2' })
   expect(savedText()).toBe('Q1 | A1. | Q2 | A2.')
+})
+
+test('the next question restores what followed a tool call', async () => {
+  const { openTab, savedText, database } = chatServer()
+  const tab = openTab()
+  await tab.chat.sendMessage({ text: 'Q1 pay' })
+  database.losesResponse = true
+  await tab.approve()
+  expect(savedText()).toBe('Q1 pay | A1.[approval-responded]')
+  for (const text of ['Q2', 'Q3']) await tab.chat.sendMessage({ text })
+  expect(savedText()).toBe('Q1 pay | A1.[paid]done. | Q2 | A2. | Q3 | A3.')
+})
+
+test('the chat recovers when the page deletes a first question that the model refused', async () => {
+  const { openTab, savedText } = chatServer()
+  const { chat } = openTab()
+  await chat.sendMessage({ text: 'Q1 huge' })
+  await until(() => savedText() === 'Q1 huge')
+  chat.messages = []
+  for (const text of ['Q2', 'Q3']) await chat.sendMessage({ text })
+  expect(savedText()).toBe('Q2 | A2. | Q3 | A3.')
 })
 
 test.each([
@@ -380,8 +338,7 @@ test.each([
   [['Q1', 'first', 'Q2', '', 'Q1', 'old'], 'Q1 | first | Q2 |  | Q1 | A1.'],
 ])('a saved chat that repeats a question and its ID can be regenerated: %j', async (texts, expected) => {
   const { openTab, savedText, database } = chatServer()
-  await database.save(
-    '',
+  await database.replace(
     texts.map((text) => ({
       id: `id-${text}`,
       role: text.startsWith('Q') ? 'user' : 'assistant',

@@ -11,10 +11,12 @@ import { connections, listedFetch } from './connections.js'
 const chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true, fetch: listedFetch })
 
 // After a client-side tool, `resumeStream()` would replace the saved message, whereas `sendMessage()` continues it.
-// With the metadata 'join', that call reads the current run instead of starting one.
+// With the metadata `{ join: true }`, that call reads the current run instead of starting one.
 class JoiningTransport extends DefaultChatTransport {
   async sendMessages(options) {
-    if (options.metadata !== 'join') return super.sendMessages(options)
+    const { metadata } = options
+    if (!metadata?.join) return super.sendMessages(options)
+    metadata.join = false // `sendAutomaticallyWhen` repeats the metadata, and its request must start a run
     const run = await this.reconnectToStream(options)
     if (!run) throw new DOMException('No run to join', 'AbortError') // `useChat` shows no error for an abort
     return run
@@ -58,7 +60,7 @@ function Chat({ id, saved }) {
   // The response may have ended after the messages were loaded, and before the stream was asked for.
   useEffect(() => {
     const joined = lastAssistantMessageIsCompleteWithToolCalls({ messages: saved })
-      ? sendMessage(undefined, { metadata: 'join' })
+      ? sendMessage(undefined, { metadata: { join: true } })
       : resumeStream()
     async function refresh() {
       if (hasActed.current) return

@@ -13,10 +13,12 @@ import { droppableFetch } from '@/lib/network'
 const chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true, fetch: droppableFetch })
 
 // After a client-side tool, `resumeStream()` would replace the saved message, whereas `sendMessage()` continues it.
-// With the metadata 'join', that call reads the current run instead of starting one.
+// With the metadata `{ join: true }`, that call reads the current run instead of starting one.
 class JoiningTransport extends DefaultChatTransport<UIMessage> {
   override async sendMessages(options: Parameters<ChatTransport<UIMessage>['sendMessages']>[0]) {
-    if (options.metadata !== 'join') return super.sendMessages(options)
+    const metadata = options.metadata as { join?: boolean } | undefined
+    if (!metadata?.join) return super.sendMessages(options)
+    metadata.join = false // `sendAutomaticallyWhen` repeats the metadata, and its request must start a run
     const run = await this.reconnectToStream(options)
     if (!run) throw new DOMException('No run to join', 'AbortError') // `useChat` shows no error for an abort
     return run
@@ -54,7 +56,7 @@ export function useResumableChat(id: string, saved: UIMessage[]) {
     }
     const join = (messages: UIMessage[]) =>
       lastAssistantMessageIsCompleteWithToolCalls({ messages })
-        ? sendMessage(undefined, { metadata: 'join' })
+        ? sendMessage(undefined, { metadata: { join: true } })
         : resumeStream()
     // Refresh before, because the Back button restores a cached page, and after, because the response may just have ended.
     refresh()

@@ -12,11 +12,22 @@ export const database = singleton('database', () => {
   return database
 })
 
-export async function loadMessages(user: string, id: string): Promise<UIMessage[]> {
+function readMessages(user: string, id: string): UIMessage[] {
   const row = database().prepare('SELECT messages FROM chats WHERE user = ? AND id = ?').get(user, id)
   return row ? JSON.parse((row as { messages: string }).messages) : []
 }
 
-export async function saveMessages(user: string, id: string, messages: UIMessage[]): Promise<void> {
+/** Leaves out an empty response: it is still running, and the page gets it by joining. */
+export async function loadMessages(user: string, id: string): Promise<UIMessage[]> {
+  return readMessages(user, id).filter(({ parts }) => parts.length > 0)
+}
+
+/** Atomic, because one process uses the file, and nothing is awaited between the read and the write. */
+export async function updateMessages(
+  user: string,
+  id: string,
+  change: (saved: UIMessage[]) => UIMessage[],
+): Promise<void> {
+  const messages = change(readMessages(user, id))
   database().prepare('REPLACE INTO chats VALUES (?, ?, ?)').run(user, id, JSON.stringify(messages))
 }

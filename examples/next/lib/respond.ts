@@ -1,7 +1,7 @@
-import { createUIMessageStreamResponse, generateId, streamText, toUIMessageStream } from 'ai'
+import { createUIMessageStreamResponse, streamText, toUIMessageStream } from 'ai'
 import type { EventBus } from 'resumable-bus'
 import type { Events } from './activity'
-import { loadMessages, saveMessages } from './database'
+import { updateMessages } from './database'
 import { createModel } from './model'
 import { beginTurn } from './saved-chat'
 
@@ -9,10 +9,7 @@ import { beginTurn } from './saved-chat'
 export async function respond(request: Request, user: string, bus: EventBus<Events>): Promise<Response> {
   const body = await request.json().catch(() => undefined)
   if (typeof body?.id !== 'string') return new Response('Invalid chat.', { status: 400 })
-  const turn = await beginTurn(JSON.stringify([user, body.id]), body, {
-    load: () => loadMessages(user, body.id),
-    save: (_, messages) => saveMessages(user, body.id, messages),
-  })
+  const turn = await beginTurn(body, (change) => updateMessages(user, body.id, change))
   if (turn instanceof Response) return turn
 
   bus.publish({ type: 'called' })
@@ -27,7 +24,6 @@ export async function respond(request: Request, user: string, bus: EventBus<Even
   const stream = toUIMessageStream({
     stream: result.stream,
     originalMessages: turn.originalMessages,
-    generateMessageId: generateId,
     async onEnd(end) {
       await turn.onEnd(end)
       bus.publish({ type: request.signal.aborted ? 'stopped' : 'completed' })

@@ -1,5 +1,5 @@
 // Manual: docs/integrations/ai-sdk.md
-import { useChat } from '@ai-sdk/react'
+import { type UseChatHelpers, useChat } from '@ai-sdk/react'
 import {
   type ChatTransport,
   DefaultChatTransport,
@@ -10,20 +10,23 @@ import {
 import { useEffect, useRef, useState } from 'react'
 import { resumingFetch } from 'resumable-bus/fetch'
 
-const chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true })
+// Without 'detach', unmounting the component stops the run.
+export const chatFetch = resumingFetch({ onAbort: 'detach', assumeResumable: true })
 
 // After a client-side tool or an approval, `resumeStream()` can replace the saved message, whereas `sendMessage()` continues it.
-// With the metadata 'join', that call reads the current run instead of starting one.
+// With the metadata `{ join: true }`, that call reads the current run instead of starting one.
 class JoiningTransport extends DefaultChatTransport<UIMessage> {
   override async sendMessages(options: Parameters<ChatTransport<UIMessage>['sendMessages']>[0]) {
-    if (options.metadata !== 'join') return super.sendMessages(options)
+    const metadata = options.metadata as { join?: boolean } | undefined
+    if (!metadata?.join) return super.sendMessages(options)
+    metadata.join = false // `sendAutomaticallyWhen` repeats the metadata, and its request must start a run
     const run = await this.reconnectToStream(options)
     if (!run) throw new DOMException('No run to join', 'AbortError') // `useChat` shows no error for an abort
     return run
   }
 }
 // A run that follows only some of a step's approvals also continues a saved message, so joining it must not clear that message.
-const transport = new JoiningTransport({
+export const transport = new JoiningTransport({
   api: '/api/chat',
   fetch: chatFetch,
   resumeStreamIsReplay: false,
@@ -32,19 +35,16 @@ const transport = new JoiningTransport({
 export async function load(id: string, signal?: AbortSignal): Promise<UIMessage[]> {
   const response = await fetch(`/api/chat/${encodeURIComponent(id)}`, { signal })
   if (!response.ok) throw new Error(`cannot load the chat: ${response.status}`)
-  return response.json()
+  const messages: UIMessage[] = await response.json()
+  return messages.filter(({ parts }) => parts.length > 0) // an empty response is running, or a crash has left it
 }
 
-export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
-  const { messages, setMessages, sendMessage, resumeStream, stop, status, error } = useChat({
-    id,
-    transport,
-    messages: saved,
-  })
+/** Joins the chat's running response on mount. Call `cancel` before you send or stop. */
+export function useJoin({ id, messages, setMessages, sendMessage, resumeStream }: UseChatHelpers<UIMessage>) {
   const joining = useRef<AbortController>(null)
-  const [initial] = useState(saved)
+  const [initial] = useState(messages)
   const [isJoining, setIsJoining] = useState(true)
-  const isResponding = status === 'submitted' || status === 'streaming'
+  // Loads before joining, because a router may have cached the messages, and afterward, because the run may just have ended.
   useEffect(() => {
     const controller = new AbortController()
     joining.current = controller
@@ -56,7 +56,7 @@ export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
     const join = (messages: UIMessage[]) =>
       lastAssistantMessageIsCompleteWithToolCalls({ messages }) ||
       lastAssistantMessageIsCompleteWithApprovalResponses({ messages })
-        ? sendMessage(undefined, { metadata: 'join' })
+        ? sendMessage(undefined, { metadata: { join: true } })
         : resumeStream()
     refresh()
       .catch(() => {
@@ -70,13 +70,21 @@ export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
       .catch((error) => controller.signal.aborted || console.warn(error))
     return () => controller.abort()
   }, [id, initial, resumeStream, sendMessage, setMessages])
+  return { isJoining, cancel: () => joining.current?.abort() }
+}
+
+export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
+  const chat = useChat({ id, transport, messages: saved })
+  const { isJoining, cancel } = useJoin(chat)
+  const { messages, sendMessage, stop, status, error } = chat
+  const isResponding = status === 'submitted' || status === 'streaming'
 
   function onAsk(form: FormData) {
-    joining.current?.abort()
+    cancel()
     void sendMessage({ text: `${form.get('question')}` })
   }
   function onStop() {
-    joining.current?.abort()
+    cancel()
     void chatFetch.stop()
     void stop()
   }
