@@ -68,11 +68,8 @@ function forwarded(
 ): PropertyDescriptor {
   const { enumerable = false } = member
   if (!('value' in member)) {
-    return {
-      enumerable,
-      get: () => Reflect.get(request, name),
-      set: (next) => Reflect.set(request, name, next),
-    }
+    const set = (next: unknown) => Reflect.set(request, name, next)
+    return { enumerable, get: () => Reflect.get(request, name), ...(member.set && { set }) }
   }
   const value: unknown = Reflect.get(request, name)
   return {
