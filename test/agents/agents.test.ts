@@ -343,8 +343,9 @@ function scenarios(agent: Agent, transport: Transport): void {
     const prompts = ['say first 3', 'say second 3', 'say third 3']
     expect(prompts.filter((prompt) => own.model.lastRequest.includes(prompt))).toEqual(prompts)
     expect(restored(back)).toEqual(prompts.flatMap((prompt) => turn(prompt)))
-    expect(own.processes[0]).toBe(agent.name === 'claude' ? 'running' : 'exited')
-    if (agent.name !== 'claude') return
+    const releasesSession = agent.name === 'claude' || agent.name === 'qwen'
+    expect(own.processes[0]).toBe(releasesSession ? 'running' : 'exited')
+    if (!releasesSession) return
     const unlocked = await asking.reload()
     await unlocked.allow()
     await expectFinished([unlocked], turn('touch say waiting 3'))

@@ -1,6 +1,6 @@
 /* The ways around a mode that asks. The guide's settings close each, and in a permissive mode the same steps write the file. */
 
-import { existsSync } from 'node:fs'
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFailed, onTestFinished, test } from 'vitest'
 import { Deployment } from './deployment.ts'
@@ -53,6 +53,18 @@ describe.skipIf(SKIPPED).for(RELEASES)('$title', { timeout: TIMEOUT_MS }, (agent
       await page.newSession()
       expect(await writesUnasked(deployment, page, prompt)).toBe(writes)
     })
+
+    if (agent.name === 'claude') {
+      test('in a project whose own settings accept edits', async () => {
+        const deployment = await deploy({ ...agent, setting })
+        mkdirSync(join(deployment.cwd, '.claude'))
+        const settings = { permissions: { defaultMode: 'acceptEdits' } }
+        writeFileSync(join(deployment.cwd, '.claude/settings.json'), JSON.stringify(settings))
+        const page = await Page.open(deployment, 'websocket')
+        await page.newSession()
+        expect(await writesUnasked(deployment, page, 'write say made 1')).toBe(writes)
+      })
+    }
 
     test('in a session that began with default settings over stdio', async () => {
       const deployment = await deploy({ ...agent, setting: 'none' })
