@@ -7,6 +7,7 @@
  * - `FORWARDED` leaves out cookies and the client's own `Authorization`. It includes `Origin` for the bridge's `allowedOrigins`.
  * - `DROPPED` has the hop-by-hop headers, and the two that are wrong once `fetch` has decompressed the body.
  * - `redirect: 'manual'` keeps the token from following a redirect. With `'error'`, Node 20 can ignore the abort.
+ * - Without `credentials: 'omit'`, Node 24.14 turns a 401 to a streamed POST into a network error.
  * - Without the `TransformStream`, Node can cancel the body when it garbage collects the fetched response.
  * - At shutdown, `Connection: close` keeps clients from retrying on the process that is exiting.
  */
@@ -24,7 +25,11 @@ export async function forward(request: Request, token: string, shutdown: AbortSi
   const signal = AbortSignal.any([request.signal, shutdown])
   const init = { method: request.method, headers, body: request.body, duplex: 'half', signal }
   try {
-    const upstream = await fetch(UPSTREAM + pathname + search, { ...init, redirect: 'manual' })
+    const upstream = await fetch(UPSTREAM + pathname + search, {
+      ...init,
+      redirect: 'manual',
+      credentials: 'omit',
+    })
     return new Response(upstream.body?.pipeThrough(new TransformStream()), {
       status: upstream.status,
       headers: [...upstream.headers].filter(([name]) => !DROPPED.test(name)),

@@ -27,3 +27,8 @@ export function parseCommand({ headers, method }: Request): Command | undefined 
     isPost: method === 'POST',
   }
 }
+
+/** Whether the request claims to resume or stop a run, even in a malformed header. A rate limiter may have skipped it for that. */
+export function isFollowUp({ headers }: Request): boolean {
+  return /^(resume|stop)/i.test(headers.get(RUN_HEADER) ?? '')
+}

@@ -58,6 +58,17 @@ export function errorResponse(code: RunErrorCode | RequestErrorCode, message?: s
   return new Response(JSON.stringify({ code, message }), { status: STATUS_OF[code], headers })
 }
 
+/**
+ * Refuses a resume or stop without a key. It is not marked as ours: behind a gateway that drops the key, the client would take that
+ * for the fate of its run, and give up a slow request that works.
+ */
+export function keyMissing(): Response {
+  const body = { code: 'invalid_request', message: 'a resume or stop request needs its Idempotency-Key' }
+  const headers = new Headers({ 'content-type': 'application/json' })
+  keepAsItIs(headers)
+  return new Response(JSON.stringify(body), { status: STATUS_OF.invalid_request, headers })
+}
+
 /** Marks a handler's own 502, 503 or 504. The client would take it for a gateway's, and repeat the request. */
 export function fromHandler(response: Response): Response {
   if (!isGatewayStatus(response?.status) || response.bodyUsed || response.headers.has(RUN_HEADER))

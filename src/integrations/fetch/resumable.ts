@@ -3,10 +3,10 @@
 import { forwardable } from '../../server/stream/forwarding.ts'
 import { check } from '../../util/check.ts'
 import { Caller, commonListOf, logIdIn, mayAccess } from './access.ts'
-import { type Command, parseCommand } from './command.ts'
+import { type Command, isFollowUp, parseCommand } from './command.ts'
 import { Names } from './names.ts'
 import { checkResumableOptions, type ResumableOptions } from './options.ts'
-import { errorResponse, noContent, runResponse, unavailableOrThrow } from './response.ts'
+import { errorResponse, keyMissing, noContent, runResponse, unavailableOrThrow } from './response.ts'
 import type { Run } from './run.ts'
 import { Runs } from './runs.ts'
 import { type Handler, Starter, textFrom } from './starter.ts'
@@ -104,7 +104,9 @@ class ResumableRoute<Req extends Request, Rest extends unknown[]> {
   }
 
   async handle(request: Req, rest: Rest): Promise<Response> {
-    if (!request.headers.get(KEY_HEADER)) return forwardable(await this.#handler(request, ...rest))
+    if (!request.headers.get(KEY_HEADER)) {
+      return isFollowUp(request) ? keyMissing() : forwardable(await this.#handler(request, ...rest))
+    }
     const command = parseCommand(request)
     if (!command) return errorResponse('invalid_request', MALFORMED_COMMAND)
     const caller = await this.#callerOf(request, command)

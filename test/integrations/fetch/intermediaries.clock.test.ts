@@ -5,6 +5,7 @@ import { csrf } from 'hono/csrf'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
 import { codeOf, scripted } from '../../support/fetch/answers.ts'
+import { MARK, outcome } from '../../support/fetch/requests.ts'
 import { fetchWire, type RequestFate, streamOf } from '../../support/fetch/wire.ts'
 
 const URL = 'http://host/chat'
@@ -132,11 +133,51 @@ test.each([400, 500])(
     const fates: RequestFate[] = [{ cutAt: 5 }, { gatewayStatus: 403 }, { gatewayStatus }]
     const { fetch } = fetchWire(saying(TEXT), () => fates.shift() ?? {})
     const response = await resumingFetch({ fetch })(URL, POST)
-    const outcome = response.text().catch(({ status }) => status)
+    const status = response.text().catch((error) => error.status)
     await vi.advanceTimersByTimeAsync(1000)
-    expect(await outcome).toBe(403)
+    expect(await status).toBe(403)
   },
 )
+
+test('a 403 that is returned after its repeat was refused has its body', async () => {
+  const responses = [502, 403, 400].map((status) => new Response(`status ${status}`, { status }))
+  const send = resumingFetch({ fetch: async () => responses.shift() as Response, assumeResumable: true })
+  const text = send(URL, POST).then((response) => response.text())
+  await vi.advanceTimersByTimeAsync(5000)
+  expect(await text).toBe('status 403')
+})
+
+describe('behind a gateway that drops the key', () => {
+  test.each([`resume ${MARK}`, `stop ${MARK} run`, 'resume', 'STOP', `stop, start ${MARK}`])(
+    'Resumable-Run: %s gets a 400, and does not reach the handler',
+    async (command) => {
+      const handler = vi.fn(() => new Response(TEXT))
+      const response = resumable(handler)(
+        new Request(URL, { ...POST, headers: { 'resumable-run': command } }),
+      )
+      expect(await outcome(response)).toBe('400 invalid_request')
+      expect(handler).not.toHaveBeenCalled()
+    },
+  )
+
+  test('a slow handler runs once, and its response arrives', async () => {
+    const handler = vi.fn(
+      () => new Promise<Response>((resolve) => setTimeout(resolve, 60_000, new Response(TEXT))),
+    )
+    const route = resumable(handler)
+    const send = resumingFetch({
+      assumeResumable: true,
+      fetch(url, init) {
+        const request = new Request(url, init)
+        request.headers.delete('idempotency-key')
+        return route(request)
+      },
+    })
+    const text = send(URL, POST).then((response) => response.text())
+    await vi.advanceTimersByTimeAsync(61_000)
+    expect([await text, handler.mock.calls.length]).toEqual([TEXT, 1])
+  })
+})
 
 test('a resume is repeated only once after a 403, and a start is not', async () => {
   const resumed = await read(saying(TEXT), [{ cutAt: 5, gatewayStatus: undefined }], { gatewayStatus: 403 })

@@ -148,13 +148,13 @@ export class RunRequests {
     const init = this.#initOf(method, command)
     const reply = await this.#fetch(init, command)
     if (command.verb === 'start' || reply.status !== 403 || reply.isOurs || !this.#bodyType) return reply
-    reply.exchange.cut()
     const headers = { ...init.headers, 'content-type': this.#bodyType }
     const repeated = await this.#fetch({ ...init, headers }, command)
-    if (repeated.isOurs || !BODY_REFUSALS.includes(repeated.status)) return repeated
-    // A body parser has refused the repeat before the access check, which must not hide a real 403.
-    repeated.exchange.cut()
-    return reply
+    // A body parser may refuse the repeat before the access check, which must not hide a real 403.
+    const isRefused = !repeated.isOurs && BODY_REFUSALS.includes(repeated.status)
+    const [kept, dropped] = isRefused ? [reply, repeated] : [repeated, reply]
+    dropped.exchange.cut()
+    return kept
   }
 
   async #fetch(init: RequestInit, command: Command): Promise<Reply> {
