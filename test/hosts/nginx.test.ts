@@ -17,6 +17,7 @@ import { describeInBrowser } from '../demo/browser.ts'
 import { usePackedProject } from '../package/support/project.ts'
 import { bodyOf, describeWrites, listen } from '../support/http/write-rules.ts'
 import { evaluate, printedWith } from '../support/manual/printed.ts'
+import { expectOnlyQuestionsCounted } from '../support/manual/rate-limits.ts'
 import { freePort } from '../support/network/free-port.ts'
 import { until } from '../support/until.ts'
 import { openPage, serveClientFiles } from './client-page.ts'
@@ -26,14 +27,21 @@ const CERTIFICATE =
   'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem -subj /CN=localhost'
 const TEMPORARY_PATHS = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
 
-/** Runs until the end of the test. Returns its port. `directives` are added to each location that proxies. */
-async function startNginx(upstreamPort: number, directives = '', protocol = 'ssl http2'): Promise<number> {
+/** Starts the server of the section on nginx. `directives` are added to each location that proxies. */
+function startNginx(upstreamPort: number, directives = '', protocol = 'ssl http2'): Promise<number> {
+  return runNginx((port) =>
+    printedWith('production/deploying.md', 'proxy_pass')
+      .replace('listen 443 ssl http2', `listen 127.0.0.1:${port} ${protocol}`)
+      .replaceAll('127.0.0.1:3000;', `127.0.0.1:${upstreamPort}; ${directives}`),
+  )
+}
+
+/** Runs until the end of the test. Returns its port. */
+async function runNginx(configAt: (port: number) => string): Promise<number> {
   const port = await freePort()
   const cwd = mkdtempSync(join(tmpdir(), 'resumable-bus-nginx-'))
   execFileSync('openssl', CERTIFICATE.split(' '), { cwd, stdio: 'ignore' })
-  const server = printedWith('production/deploying.md', 'proxy_pass')
-    .replace('listen 443 ssl http2', `listen 127.0.0.1:${port} ${protocol}`)
-    .replaceAll('127.0.0.1:3000;', `127.0.0.1:${upstreamPort}; ${directives}`)
+  const server = configAt(port)
   const paths = TEMPORARY_PATHS.map((name) => `${name}_temp_path ${name};`).join(' ')
   writeFileSync(
     join(cwd, 'nginx.conf'),
@@ -64,6 +72,16 @@ describe.skipIf(!hasNginx)('nginx', () => {
     const { host, port } = await listen(createServer(listener))
     return bodyOf(get({ host, port: await startNginx(port), path, rejectUnauthorized: false }))
   })
+
+  it('counts only questions with the printed limit_req, and refuses with a 429', () =>
+    expectOnlyQuestionsCounted(6, async (listener) => {
+      const upstream = await listen(createServer(listener))
+      return runNginx((port) =>
+        printedWith('production/deploying.md', 'limit_req_zone')
+          .replace('listen 80', `listen 127.0.0.1:${port}`)
+          .replace(':3000', `:${upstream.port}`),
+      )
+    }))
 
   it.each([
     { verdict: 'passed', directives: '' },

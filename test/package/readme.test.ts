@@ -39,6 +39,7 @@ const FRAMEWORKS = [
   '@tanstack/ai',
   '@tanstack/ai-client',
   '@opentelemetry/api',
+  'express-rate-limit',
   'openai',
   'svelte',
   'zod',
