@@ -17,7 +17,7 @@ export async function beginTurn(request, update) {
   // After a tool's result or an approval, the last response continues, and needs no new message.
   const id = last.role === 'assistant' ? last.id : generateId()
   const reserved = id === last.id ? [] : [{ id, role: 'assistant', parts: [] }]
-  let chat
+  let chat = undefined
   await update((saved) => {
     const isNew = saved.length === 0 || request.overwrite === true
     chat = (isNew ? sent : merge(saved.flatMap(withOwnId), sent, request))?.concat(reserved)
@@ -25,9 +25,11 @@ export async function beginTurn(request, update) {
   })
   if (!chat) return new Response('This chat has moved on. Reload the page, or ask again.', { status: 409 })
 
+  // Two runs can continue one message. The later one to end must not erase the other's calls, which would then run again.
+  const fill = (old, response) => (continues(response, old) ? combine(response, old) : old)
   const onEnd = ({ responseMessage }) =>
     update((saved) =>
-      saved.flatMap((old) => (old.id === id ? [combine(responseMessage, old)].filter(isShown) : [old])),
+      saved.flatMap((old) => (old.id === id ? [fill(old, responseMessage)].filter(isShown) : [old])),
     ).catch((error) => {
       // After Stop, nothing else reports this. An ORM's error can quote the chat, so prefer its cause.
       let cause = error

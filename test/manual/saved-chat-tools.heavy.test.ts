@@ -5,7 +5,9 @@ import { expect, test } from 'vitest'
 import { evaluate, recipeFile } from '../support/manual/printed.ts'
 
 const { beginTurn } = evaluate<{
-  beginTurn(...args: unknown[]): Promise<Response | { prompt: ai.ModelMessage[] }>
+  beginTurn(
+    ...args: unknown[]
+  ): Promise<Response | { prompt: ai.ModelMessage[]; onEnd(end: object): Promise<void> }>
 }>(recipeFile('ai-sdk/saved-chat.ts'), { ai })
 
 const text = (text: string) => ({ type: 'text', text })
@@ -42,6 +44,22 @@ test('a page that lacks the end of a response cannot continue it', async () => {
 
 test('a page cannot continue a response that another tab has continued with other calls', async () => {
   expect(await send([finished('look'), waiting('first')], [finished('look'), finished('second')])).toBe(409)
+})
+
+test('a continuation that ends late does not erase a call that another has run', async () => {
+  const response = (...parts: object[]) => ({
+    id: 'A1',
+    role: 'assistant',
+    parts: [finished('locate'), ...parts],
+  })
+  let chat: object[] = [question('Q1'), response()]
+  const turn = await beginTurn({ messages: chat }, async (change: (saved: object[]) => object[]) => {
+    chat = change(chat)
+  })
+  if (turn instanceof Response) throw new Error(`status ${turn.status}`)
+  chat = [question('Q1'), response(finished('pay'), text('paid'))]
+  await turn.onEnd({ responseMessage: response(text('I will pay'), requested) })
+  expect(chat).toEqual([question('Q1'), response(finished('pay'), text('paid'))])
 })
 
 test('a step keeps its waiting calls, so that the model does not respond without their results', async () => {

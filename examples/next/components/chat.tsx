@@ -4,6 +4,8 @@ import type { UIMessage } from 'ai'
 import Link from 'next/link'
 import { useResumableChat } from './use-resumable-chat'
 
+const textOf = ({ parts }: UIMessage) => parts.map((part) => (part.type === 'text' ? part.text : '')).join('')
+
 export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
   const { messages, error, isResponding, canSend, send, stop } = useResumableChat(id, saved)
   return (
@@ -11,9 +13,9 @@ export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
       <div className="transcript">
         {messages.length === 0 && <p className="hint">Send a message, then try to interrupt the response.</p>}
         <ol aria-live="polite" aria-busy={isResponding}>
-          {messages.map(({ id, role, parts }) => (
-            <li key={id} className={role}>
-              {parts.map((part) => (part.type === 'text' ? part.text : ''))}
+          {messages.filter(textOf).map((message) => (
+            <li key={message.id} className={message.role}>
+              {textOf(message)}
             </li>
           ))}
         </ol>

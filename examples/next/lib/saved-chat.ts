@@ -38,9 +38,12 @@ export async function beginTurn(request: ChatRequest, update: Update) {
   })
   if (!chat) return new Response('This chat has moved on. Reload the page, or ask again.', { status: 409 })
 
+  // Two runs can continue one message. The later one to end must not erase the other's calls, which would then run again.
+  const fill = (old: UIMessage, response: UIMessage) =>
+    continues(response, old) ? combine(response, old) : old
   const onEnd = ({ responseMessage }: { responseMessage: UIMessage }) =>
     update((saved) =>
-      saved.flatMap((old) => (old.id === id ? [combine(responseMessage, old)].filter(isShown) : [old])),
+      saved.flatMap((old) => (old.id === id ? [fill(old, responseMessage)].filter(isShown) : [old])),
     ).catch((error) => {
       // After Stop, nothing else reports this. An ORM's error can quote the chat, so prefer its cause.
       let cause = error

@@ -73,6 +73,8 @@ export function useJoin({ id, messages, setMessages, sendMessage, resumeStream }
   return { isJoining, cancel: () => joining.current?.abort() }
 }
 
+const textOf = ({ parts }: UIMessage) => parts.map((part) => (part.type === 'text' ? part.text : '')).join('')
+
 export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
   const chat = useChat({ id, transport, messages: saved })
   const { isJoining, cancel } = useJoin(chat)
@@ -90,9 +92,7 @@ export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
   }
   return (
     <form action={onAsk}>
-      {messages.map(({ id, parts }) => (
-        <p key={id}>{parts.map((part) => (part.type === 'text' ? part.text : ''))}</p>
-      ))}
+      {messages.map((message) => textOf(message) && <p key={message.id}>{textOf(message)}</p>)}
       <output>{error && (error.message || 'The request failed.')}</output>
       <input name="question" />
       <button type="button" disabled={!isResponding} onClick={onStop}>
