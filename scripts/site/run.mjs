@@ -37,6 +37,7 @@ if (
 if (changedAt('scripts/site/node_modules/.package-lock.json') < changedAt('scripts/site/package-lock.json')) {
   await step('installing the site', ['ci', '--ignore-scripts', '--prefix', 'scripts/site'])
 }
+process.env.SITE_BASE = base
 const { build, createServer } = await import('vitepress')
 
 if (positionals[0] === 'build') {

@@ -6,6 +6,7 @@ import { llmsText, readSidebar } from '../contents.mjs'
 import { development } from '../development.mjs'
 import { PAGES, ROOT, writePages } from '../pages.mjs'
 import { miniSearch } from '../search.mjs'
+import { tableCards } from '../table-cards.mjs'
 
 const { name, description } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
 
@@ -26,6 +27,7 @@ export default defineConfig({
     // On GitHub, braces are text.
     attrs: { disable: true },
     config(md) {
+      md.use(tableCards)
       // Vue would drop a line break between two inline elements.
       md.renderer.rules.softbreak = () => ' '
       for (const rule of ['text', 'code_inline']) {
@@ -37,7 +39,10 @@ export default defineConfig({
   themeConfig: {
     nav: [
       { text: 'Manual', link: '/docs/' },
+      { text: 'Reference', link: '/docs/reference/core', activeMatch: '/docs/reference/' },
       { text: 'Changelog', link: '/CHANGELOG' },
+      // VitePress adds the base only to the links of pages.
+      { text: 'llms.txt', link: `${process.env.SITE_BASE}llms.txt` },
     ],
     sidebar: readSidebar(),
     outline: [2, 3],
