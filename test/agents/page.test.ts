@@ -34,7 +34,7 @@ describeInBrowser("the guide's page", () => {
   describe.skipIf(SKIPPED)('with a real agent', { timeout: 240_000 }, () => {
     test.for(AGENTS.filter(({ name }) => name === 'claude' || name === 'qwen'))(
       'works with $name in version $version',
-      async (agent) => playScenes((await start({ ...agent, isPermissive: true })).app),
+      async (agent) => playScenes((await start({ ...agent, setting: 'permissive' })).app),
     )
 
     test.for(FIRST_DEVICES)(

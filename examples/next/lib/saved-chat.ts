@@ -30,7 +30,7 @@ export async function beginTurn(request: ChatRequest, update: Update) {
   // After a tool's result or an approval, the last response continues, and needs no new message.
   const id = last.role === 'assistant' ? last.id : generateId()
   const reserved: UIMessage[] = id === last.id ? [] : [{ id, role: 'assistant', parts: [] }]
-  let chat = undefined as UIMessage[] | undefined
+  let chat: UIMessage[] | undefined
   await update((saved) => {
     const isNew = saved.length === 0 || request.overwrite === true
     chat = (isNew ? sent : merge(saved.flatMap(withOwnId), sent, request))?.concat(reserved)

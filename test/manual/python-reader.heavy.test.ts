@@ -10,8 +10,8 @@ import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import * as node from '../../src/server/node/index.ts'
 import * as testing from '../../src/testing/index.ts'
+import { temporaryFolder } from '../hosts/support.ts'
 import { evaluate, printedWith } from '../support/manual/printed.ts'
-import { temporaryFolder } from './support.ts'
 
 const READER = readFileSync(join(import.meta.dirname, 'reader.py'), 'utf8')
 
