@@ -46,20 +46,28 @@ test('a page cannot continue a response that another tab has continued with othe
   expect(await send([finished('look'), waiting('first')], [finished('look'), finished('second')])).toBe(409)
 })
 
-test('a continuation that ends late does not erase a call that another has run', async () => {
+test.each([
+  ['first', [0, 1]],
+  ['last', [1, 0]],
+])('the retry of a continuation is saved if the abandoned run ends %s', async (_, order) => {
   const response = (...parts: object[]) => ({
     id: 'A1',
     role: 'assistant',
     parts: [finished('locate'), ...parts],
   })
-  let chat: object[] = [question('Q1'), response()]
-  const turn = await beginTurn({ messages: chat }, async (change: (saved: object[]) => object[]) => {
-    chat = change(chat)
-  })
-  if (turn instanceof Response) throw new Error(`status ${turn.status}`)
-  chat = [question('Q1'), response(finished('pay'), text('paid'))]
-  await turn.onEnd({ responseMessage: response(text('I will pay'), requested) })
-  expect(chat).toEqual([question('Q1'), response(finished('pay'), text('paid'))])
+  const messages = [question('Q1'), response()]
+  let chat: object[] = messages
+  async function begin(responseMessage: object) {
+    const turn = await beginTurn({ messages }, async (change: (saved: object[]) => object[]) => {
+      chat = change(chat)
+    })
+    if (turn instanceof Response) throw new Error(`status ${turn.status}`)
+    return () => turn.onEnd({ responseMessage })
+  }
+  const retried = response(finished('pay'), text('paid'))
+  const ends = [await begin(response(text('I will pay'), requested)), await begin(retried)]
+  for (const run of order) await ends[run]?.()
+  expect(chat).toEqual([question('Q1'), retried])
 })
 
 test('a step keeps its waiting calls, so that the model does not respond without their results', async () => {

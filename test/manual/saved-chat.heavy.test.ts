@@ -316,9 +316,9 @@ test('the next question restores what followed a tool call', async () => {
   await tab.chat.sendMessage({ text: 'Q1 pay' })
   database.losesResponse = true
   await tab.approve()
-  expect(savedText()).toBe('Q1 pay | A1.[approval-responded]')
+  expect(savedText()).toBe('Q1 pay | A1.[approval-responded] | ')
   for (const text of ['Q2', 'Q3']) await tab.chat.sendMessage({ text })
-  expect(savedText()).toBe('Q1 pay | A1.[paid]done. | Q2 | A2. | Q3 | A3.')
+  expect(savedText()).toBe('Q1 pay | A1.[paid]done. |  | Q2 | A2. | Q3 | A3.')
 })
 
 test('the chat recovers when the page deletes a first question that the model refused', async () => {

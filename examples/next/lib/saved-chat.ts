@@ -1,7 +1,7 @@
 // Generated from examples/recipes/ai-sdk/saved-chat.ts by `npm run docs`.
 /*
  * The server owns the saved chat, because a page can be behind it. A request adds to the chat, and reserves an empty
- * message for its response. The response fills only that message, so it cannot undo what happened in the meantime.
+ * message for its response. The response is saved only if that message remains, so it cannot undo a later change.
  */
 import {
   convertToModelMessages,
@@ -27,9 +27,9 @@ export async function beginTurn(request: ChatRequest, update: Update) {
     return new Response('The messages are invalid, or repeat an ID.', { status: 400 })
   await convertToModelMessages(sent) // throws for a file with a bad URL, which would break the chat once saved
 
-  // After a tool's result or an approval, the last response continues, and needs no new message.
-  const id = last.role === 'assistant' ? last.id : generateId()
-  const reserved: UIMessage[] = id === last.id ? [] : [{ id, role: 'assistant', parts: [] }]
+  const reserved: UIMessage = { id: generateId(), role: 'assistant', parts: [] }
+  // After a tool's result or an approval, the last response continues, and the reservation only marks its newest run.
+  const id = last.role === 'assistant' ? last.id : reserved.id
   let chat: UIMessage[] | undefined
   await update((saved) => {
     const isNew = saved.length === 0 || request.overwrite === true
@@ -38,20 +38,20 @@ export async function beginTurn(request: ChatRequest, update: Update) {
   })
   if (!chat) return new Response('This chat has moved on. Reload the page, or ask again.', { status: 409 })
 
-  // Two runs can continue one message. The later one to end must not erase the other's calls, which would then run again.
-  const fill = (old: UIMessage, response: UIMessage) =>
-    continues(response, old) ? combine(response, old) : old
   const onEnd = ({ responseMessage }: { responseMessage: UIMessage }) =>
-    update((saved) =>
-      saved.flatMap((old) => (old.id === id ? [fill(old, responseMessage)].filter(isShown) : [old])),
-    ).catch((error) => {
+    update((saved) => {
+      if (!saved.some((old) => old.id === reserved.id)) return saved
+      const kept = saved.filter((old) => old.id === id || old.id !== reserved.id)
+      return kept.flatMap((old) => (old.id === id ? [combine(responseMessage, old)].filter(isShown) : [old]))
+    }).catch((error) => {
       // After Stop, nothing else reports this. An ORM's error can quote the chat, so prefer its cause.
       let cause = error
       for (let depth = 0; depth < 10 && cause?.cause?.message; depth++) cause = cause.cause
       console.error('A response could not be saved:', `${cause?.message || cause?.code}`.slice(0, 200))
       throw error
     })
-  return { prompt: await promptOf(chat, sent, id), originalMessages: chat, onEnd }
+  const originalMessages = id === reserved.id ? chat : chat.slice(0, -1)
+  return { prompt: await promptOf(chat, sent, id), originalMessages, onEnd }
 }
 
 /** Leaves out an unanswered question that the page lacks: it was deleted there, or is another tab's. */
@@ -84,9 +84,9 @@ function merge(saved: UIMessage[], sent: UIMessage[], { trigger, messageId }: Ch
   // The last response continues, as after a tool's result. An approval that is already saved has started its tool.
   if (last.role === 'assistant') {
     const response = saved[at]
-    if (!response || at < chat.length - 1 || !continues(last, response)) return undefined
+    if (!response || chat.slice(at + 1).some(isShown) || !continues(last, response)) return undefined
     const isRunning = (part: Part) => stageOf(part) === APPROVED && response.parts.includes(part)
-    return chat[at]?.parts.some(isRunning) ? undefined : chat
+    return chat[at]?.parts.some(isRunning) ? undefined : chat.slice(0, at + 1)
   }
 
   // New questions. Earlier turns that only the page has were dropped by another tab.
