@@ -34,7 +34,10 @@ describeInBrowser("the guide's page", () => {
   describe.skipIf(SKIPPED)('with a real agent', { timeout: 240_000 }, () => {
     test.for(AGENTS.filter(({ name }) => name === 'claude' || name === 'qwen'))(
       'works with $name in version $version',
-      async (agent) => playScenes((await start({ ...agent, setting: 'permissive' })).app),
+      async (agent) =>
+        playScenes((await start({ ...agent, setting: 'permissive' })).app, {
+          storesMode: agent.name === 'qwen',
+        }),
     )
 
     test.for(FIRST_DEVICES)(
@@ -71,7 +74,7 @@ describeInBrowser("the guide's page", () => {
         await statusOf(tab).toBe('Done.')
         await tab.locator('.tool summary').last().tap()
         await eventually(() => tab.locator('.tool[open] > div').textContent()).toMatch(
-          /made\s+<u>dog<\/u>\s*(`|Error|$)/,
+          /made\s+<u>dog<\/u>\s*(`|Execution Error|$)/,
         )
         await expectReadable(tab, 'with output')
         expect(app.errors).toEqual([])

@@ -134,7 +134,7 @@ export async function send(tab: Page, text: string): Promise<void> {
  * The agent follows the prompts of test/agents/model.ts, and never gets past the first word of `say endless`. It starts in a mode
  * in which it does not ask, and asks in the mode `default`. Ends the server.
  */
-export async function playScenes(app: GuidePage): Promise<void> {
+export async function playScenes(app: GuidePage, { storesMode = false } = {}): Promise<void> {
   const exists = (name: string) => existsSync(join(app.cwd, `${name}.txt`))
   const option = (tab: Page, name: RegExp) => tab.getByRole('dialog').getByRole('button', { name })
   const [ALLOW, REJECT] = [/^(Allow|Yes)$/, /^(Reject|No)$/]
@@ -193,7 +193,7 @@ export async function playScenes(app: GuidePage): Promise<void> {
   await expectSameAfterReload(/cancelled/)
   expect(['allowed', 'rejected', 'stopped'].map(exists)).toEqual([true, false, false])
 
-  // A restart interrupts the turn, and loses the mode. Claude would remember that of the last prompt.
+  // A restart interrupts the turn, and loses the mode unless the agent stores it. Claude would remember that of the last prompt.
   await pick(permissive)
   await send(tab, 'say endless 3')
   await second.getByText('endless1').waitFor()
@@ -203,14 +203,16 @@ export async function playScenes(app: GuidePage): Promise<void> {
   await app.startServer()
   for (const each of [tab, second]) await statusOf(each).toBe('The last turn may have been interrupted.')
   await send(tab, 'write say unasked 3')
-  await eventually(() => tab.locator('output').textContent()).toContain('instead of "default"')
-  expect(await prompt.inputValue()).toBe('write say unasked 3')
-  expect(await tab.getByLabel('Mode').inputValue()).toBe(permissive)
-  expect(await conversationOf(tab)).not.toContain('write say unasked 3')
-  await expectReadable(tab, 'refused')
+  if (!storesMode) {
+    await eventually(() => tab.locator('output').textContent()).toContain('instead of "default"')
+    expect(await prompt.inputValue()).toBe('write say unasked 3')
+    expect(await tab.getByLabel('Mode').inputValue()).toBe(permissive)
+    expect(await conversationOf(tab)).not.toContain('write say unasked 3')
+    await expectReadable(tab, 'refused')
 
-  await tab.getByLabel('Mode').selectOption('default')
-  await prompt.press('Enter')
+    await tab.getByLabel('Mode').selectOption('default')
+    await prompt.press('Enter')
+  }
   await option(tab, REJECT).click()
   await expectSameAfterReload(/Done|cancelled/)
   expect([exists('unasked'), app.errors]).toEqual([false, []])
