@@ -1,9 +1,8 @@
 /* The settings with which docs/guides/acp.md starts each agent in a mode that asks, taken from that page. */
 
 import { execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { printedWith } from '../support/manual/printed.ts'
+import { printedWith, textOfPage } from '../support/manual/printed.ts'
 
 export interface StartSetting {
   readonly args?: readonly string[]
@@ -16,12 +15,12 @@ const GUIDE = 'guides/acp.md'
 
 /** The code spans of the agent's cell in the table of "A mode that asks". */
 function printedSpans(name: string): string[] {
-  const page = readFileSync(new URL(`../../docs/${GUIDE}`, import.meta.url), 'utf8')
+  const page = textOfPage(GUIDE)
   const cell = new RegExp(`^\\|[^|]*${name}[^|]*\\|([^|]*)`, 'im').exec(page)?.[1] ?? ''
   return [...cell.matchAll(/`([^`]+)`/g)].map(([, code]) => code as string)
 }
 
-/** For Claude, runs the commands of the guide's first step there. */
+/** For Claude, runs the commands of the guide's first step in `home`. */
 export function printedSetting(name: string, home: string): StartSetting {
   const sh = (script: string) =>
     execFileSync('sh', ['-ec', script], {

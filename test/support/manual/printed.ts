@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import { transformSync } from 'esbuild'
 import { fencesOf } from '../../package/support/readme.ts'
 
-function textOfPage(page: string): string {
+export function textOfPage(page: string): string {
   return readFileSync(new URL(`../../../docs/${page}`, import.meta.url), 'utf8')
 }
 
