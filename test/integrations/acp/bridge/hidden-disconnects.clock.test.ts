@@ -9,6 +9,9 @@ test.each([
   { options: {}, headers: RESUMING, isReleased: true },
   { options: { maxDurationMs: 0 }, headers: RESUMING, isReleased: false },
   { options: { maxDurationMs: 3_600_000 }, headers: RESUMING, isReleased: false },
+  // The first handover would end its turn.
+  { options: { sessionGraceMs: 0 }, headers: RESUMING, isReleased: false },
+  { options: { sessionGraceMs: 0, maxDurationMs: 60_000 }, headers: RESUMING, isReleased: true },
   // Such a client would not reconnect.
   { options: {}, headers: {}, isReleased: false },
 ])(
