@@ -60,6 +60,8 @@ export class JobClient {
   #bus
   #replies
   #jobs = 0
+  /** By path, the ID of the event that accepted its last start. Earlier results on that path belong to other jobs. */
+  #acceptedIds = new Map()
 
   constructor(bus) {
     this.#bus = bus
@@ -95,13 +97,15 @@ export class JobClient {
       path,
     })
     this.#bus.publish({ system: 'jobs', type: `commands.${name}`, path, data })
-    const { accepted, error } = await reply.wait()
+    const { accepted, error, event } = await reply.wait()
     if (!accepted) throw error ?? new Error(`${name} was rejected`)
+    if (name === 'start') this.#acceptedIds.set(path, event.id)
   }
 
-  /** Resolves with the result of a job. With `since: 0`, also if the job was done before: the bus retains that event. */
+  /** Resolves with the result of a job. `since` also finds a result that has already been published. */
   async finished(path) {
-    const { event } = await this.#replies.await({ system: 'jobs', type: 'done', path, since: 0 })
+    const since = this.#acceptedIds.get(path) ?? 0
+    const { event } = await this.#replies.await({ system: 'jobs', type: 'done', path, since })
     return event.data
   }
 

@@ -4,6 +4,11 @@ import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
 import { ROOT } from './support/project.ts'
 
+async function outputOf(program: string) {
+  const args = ['--input-type=module', '-e', program]
+  return (await promisify(execFile)(process.execPath, args, { cwd: join(ROOT, 'examples/router') })).stdout
+}
+
 test('the job system of examples/router accepts, rejects, reports progress, cancels, and leaves nothing', async () => {
   const program = join(ROOT, 'examples/router/main.mjs')
   const { stdout, stderr } = await promisify(execFile)(process.execPath, [program])
@@ -41,11 +46,18 @@ test('a cancel in examples/router does not overtake its start', async () => {
     await Promise.allSettled([...starts, jobs.command('cancel', 'c')])
     console.log((await replies.next()).value.type, (await replies.next()).value.type)
     process.exit()`
-  const options = { cwd: join(ROOT, 'examples/router') }
-  const { stdout } = await promisify(execFile)(
-    process.execPath,
-    ['--input-type=module', '-e', program],
-    options,
-  )
-  expect(stdout).toBe('accepted accepted\n')
+  expect(await outputOf(program)).toBe('accepted accepted\n')
+})
+
+test('a job in examples/router gets its own result on a path that an earlier job has used', async () => {
+  const program = `
+    import { EventBus } from 'resumable-bus'
+    import { JobClient, startWorker } from './jobs.mjs'
+    const bus = new EventBus()
+    bus.publish({ system: 'jobs', type: 'done', path: 'job.1', data: { cancelled: true } })
+    startWorker(bus, {})
+    const jobs = new JobClient(bus)
+    console.log(await jobs.finished(await jobs.start([], () => {})))
+    process.exit()`
+  expect(await outputOf(program)).toBe('{ cancelled: false }\n')
 })
