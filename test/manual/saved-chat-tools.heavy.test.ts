@@ -135,3 +135,17 @@ test.each([false, true])('a later question gives a call a result (approved: %s)'
 test('a later question leaves out a call that still waits', async () => {
   expect(await send([requested], [requested], question('Q2'))).toBe('Q1 Q2')
 })
+
+test.each([
+  ['a later question', [question('Q2')]],
+  ['a continuation', []],
+])("the prompt of %s has an error in place of a stopped tool's progress", async (_, later) => {
+  const parts = [finished('search', { output: 'so far', preliminary: true }), finished('look')]
+  const saved = [question('Q1'), { id: 'A1', role: 'assistant', parts }]
+  const turn = await beginTurn({ messages: [...saved, ...later] }, updateOf(saved))
+  if (turn instanceof Response) throw new Error(`status ${turn.status}`)
+  expect(turn.prompt.find(({ role }) => role === 'tool')?.content).toMatchObject([
+    { output: { type: 'error-text', value: expect.stringContaining('interrupted') } },
+    { output: { type: 'text', value: 'ok' } },
+  ])
+})
