@@ -1,8 +1,9 @@
 /** The forwarding route of docs/production/deploying.md, between real servers. */
 
+import { getEventListeners } from 'node:events'
 import { createServer } from 'node:http'
 import { gzipSync } from 'node:zlib'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { connectChannels, watchBus } from '../../src/client/index.ts'
 import { EventBus } from '../../src/index.ts'
 import { resumable, resumingFetch } from '../../src/integrations/fetch/index.ts'
@@ -10,6 +11,7 @@ import { toNodeHandler } from '../../src/server/node/index.ts'
 import { channelsResponse, sseResponse } from '../../src/server/web/index.ts'
 import { scene } from '../support/acp/bridge.ts'
 import { scripted, textReader } from '../support/fetch/answers.ts'
+import { collect } from '../support/garbage.ts'
 import { listen } from '../support/http/write-rules.ts'
 import { evaluate, recipeFile } from '../support/manual/printed.ts'
 import { until } from '../support/until.ts'
@@ -96,4 +98,18 @@ test('a shutdown ends the streams, and then responds with 502', async () => {
   await until(() => bus.subscriberCount === 0)
   const { status, headers } = await fetch(url)
   expect([status, headers.get('connection')]).toEqual([502, 'close'])
+})
+
+test('requests share one listener on the shutdown signal, which ends them after a garbage collection', async () => {
+  const bus = new EventBus()
+  const { stop, url } = await deploy((request) => sseResponse(bus, request))
+  using any = vi.spyOn(AbortSignal, 'any')
+  const bodies = [1, 2, 3].map(async () => (await fetch(url)).text().catch(() => 'ended'))
+  await until(() => bus.subscriberCount === 3)
+  expect(any.mock.calls.flat(2)).not.toContain(stop.signal)
+  expect(getEventListeners(stop.signal, 'abort')).toHaveLength(1)
+  any.mockClear()
+  await collect()
+  stop.abort()
+  expect(await Promise.all(bodies)).toEqual(['ended', 'ended', 'ended'])
 })
