@@ -45,4 +45,7 @@ export async function expectOnlyQuestionsCounted(
     body: 'question',
   })
   expect([disguised.status, calls.length]).toEqual([400, count])
+  // A GET reaches the handler, so it must count.
+  const get = () => fetch(url, { headers: { 'resumable-run': 'resume' } })
+  await expect.poll(async () => (await get()).status, { interval: 0 }).toBe(429)
 }
