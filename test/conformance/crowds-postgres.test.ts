@@ -1,9 +1,9 @@
 import { it } from 'vitest'
 import { createPostgresBus, POSTGRES_SCHEMA_SQL } from '../../src/backends/postgres/index.ts'
-import { recordingPool, sql } from '../support/postgres/bus.ts'
+import { describeWithDatabases, node, recordingPool, sql } from '../support/postgres/bus.ts'
 import { allowWrites, refuseWrites, setReadOnly } from '../support/postgres/faults.ts'
 import { describeOnPostgres, PostgresServer } from '../support/postgres/server.ts'
-import { expectCheapOutage } from './crowds.ts'
+import { expectCheapOutage, resumeWithTheOpeningSync } from './crowds.ts'
 
 type Step = (server: PostgresServer) => Promise<unknown>
 const FAULTS = {
@@ -31,3 +31,14 @@ describeOnPostgres('1,000 idle buses share their recovery work', () => {
     })
   })
 })
+
+describeWithDatabases('a bus that was just opened', (databases) =>
+  resumeWithTheOpeningSync(async () => {
+    const url = await databases.create()
+    const { pool, traffic } = recordingPool(url)
+    return {
+      open: async () => (await node(url, { pool, checkIntervalMs: 3_600_000 })).bus,
+      syncs: () => traffic.statements.filter((text) => text.includes('.sync(')).length,
+    }
+  }),
+)

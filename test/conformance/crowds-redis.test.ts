@@ -1,9 +1,10 @@
 import { it, vi } from 'vitest'
 import { createRedisBus } from '../../src/backends/redis/index.ts'
-import { separateClient } from '../support/redis/bus.ts'
+import { node, separateClient } from '../support/redis/bus.ts'
+import { meddled, operationOf } from '../support/redis/client.ts'
 import { RedisCluster } from '../support/redis/cluster.ts'
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
-import { expectCheapOutage } from './crowds.ts'
+import { expectCheapOutage, resumeWithTheOpeningSync } from './crowds.ts'
 
 const timeout = 180_000
 const FULL = ['CONFIG SET maxmemory 1', 'CONFIG SET maxmemory 0'] as const
@@ -48,3 +49,17 @@ describeOnRedis('1,000 idle buses share their recovery work', () => {
     })
   })
 })
+
+describeOnRedis('a bus that was just opened', () =>
+  resumeWithTheOpeningSync(async () => {
+    let syncs = 0
+    const client = meddled((await RedisServer.start()).url, (args, send) => {
+      if (operationOf(args) === 'sync') syncs++
+      return send(args)
+    })
+    return {
+      open: async () => (await node('', { client, checkIntervalMs: 3_600_000 })).bus,
+      syncs: () => syncs,
+    }
+  }),
+)

@@ -1,7 +1,8 @@
-import { expect, onTestFinished } from 'vitest'
+import { expect, it, onTestFinished } from 'vitest'
 import type { LogBus, LogBusOptions } from '../../src/backends/log/index.ts'
 import { range } from '../support/bus/frames.ts'
-import { pause, until, untilAsync } from '../support/until.ts'
+import { publish, replayedIds } from '../support/log/shared-bus.ts'
+import { pause, settle, until, untilAsync } from '../support/until.ts'
 
 /** Longer than the longest pause between two retries. */
 const WINDOW_MS = 1500
@@ -37,4 +38,24 @@ export async function expectCheapOutage(site: CrowdedSite): Promise<void> {
   await site.repair()
   // Counting all of them in every turn of the event loop would slow the recovery down.
   await until(() => buses.every(isAvailable), 'every bus to recover', 60_000)
+}
+
+/** `start` returns a way to open buses on one log, and the number of their syncs so far. */
+export function resumeWithTheOpeningSync(
+  start: () => Promise<{ open(): Promise<LogBus>; syncs(): number }>,
+): void {
+  it.each([
+    ['a known cursor', { lastEventId: 1 }, false, 0],
+    ['a known cursor in a later turn', { lastEventId: 1 }, true, 1],
+    ['a cursor that is ahead', { lastEventId: 4 }, false, 1],
+    ['a cursor of another epoch', { lastEventId: 1, epoch: 'other' }, false, 1],
+  ])('syncs again only if it must, for %s', async (_, cursor, isLater, expected) => {
+    const { open, syncs } = await start()
+    await publish(await open(), 3)
+    const bus = await open()
+    const before = syncs()
+    if (isLater) await settle(2)
+    expect((await replayedIds(bus, cursor)).slice(-2)).toEqual([2, 3])
+    expect(syncs() - before).toBe(expected)
+  })
 }

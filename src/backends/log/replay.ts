@@ -70,7 +70,9 @@ export class LogReplay extends Replay {
     const { epoch: startEpoch, head: startHead, isStale } = tail
     // An ended log no longer grows, so a replay that has no event to serve needs no request.
     this.#isUnchecked = tail.hasEnded && !this.#subscription.isHeld && this.#options.epoch === tail.epoch
-    if (!this.#isUnchecked) {
+    // Any other cursor may be newer than the sync that opened the bus.
+    const isKnown = this.#options.epoch === startEpoch && (this.#options.lastEventId ?? Infinity) <= startHead
+    if (!this.#isUnchecked && !(isKnown && tail.isJustOpened && !isStale)) {
       await this.#request((signal) => (isStale ? tail.catchUp(signal) : tail.sync(signal)))
       if (this.done || this.#error) return
     }

@@ -1,4 +1,5 @@
 import { expect, it, vi } from 'vitest'
+import { readHistory } from '../../../src/index.ts'
 import { range } from '../../support/bus/frames.ts'
 import { Follower } from '../../support/log/shared-bus.ts'
 import { node } from '../../support/redis/bus.ts'
@@ -68,5 +69,44 @@ describeOnRedis('a reply holds about 1 MiB, or one event,', () => {
     expect(Math.max(...replies.map(({ length }) => length))).toBeLessThan(BUDGET)
     const order: string[] = replies.join().match(/room:\d(?= )/g) ?? []
     expect(order.indexOf('room:6')).toBeLessThan(order.lastIndexOf('room:1'))
+  })
+})
+
+describeOnRedis('a crowd of readers', () => {
+  it.each([
+    { length: 100, least: 60, most: 70 },
+    { length: 4000, least: 10, most: 22 },
+    { length: 20_000, least: 4, most: 4 },
+  ])('has $least to $most events of $length bytes in flight', async ({ length, least, most }) => {
+    const keys = range(1, 200).map((n) => `${length}:${n}`)
+    const writer = meddled(shared().url, (args, send) => send(args))
+    for (const key of keys) {
+      const { bus } = await node('', { client: writer, key })
+      await bus.publish({ type: 'text', data: key.padEnd(length) })
+    }
+    // Replies are held until all requests have one, and then arrive together.
+    const held: { hasEvent: boolean; release(): void }[] = []
+    let pending = 0
+    let peak = 0
+    const client = meddled(shared().url, async (args, send) => {
+      pending++
+      const reply = await send(args).finally(() => pending--)
+      if (operationOf(args) === 'read')
+        await new Promise<void>((release) => held.push({ hasEvent: Array.isArray(reply), release }))
+      return reply
+    })
+    const rooms = await Promise.all(keys.map((key) => node('', { client, key })))
+    let texts: unknown[] | undefined
+    void Promise.all(rooms.map(({ bus }) => readHistory(bus))).then((histories) => {
+      texts = histories.map(({ events }) => events[0]?.data)
+    })
+    await until(() => {
+      peak = Math.max(peak, held.filter(({ hasEvent }) => hasEvent).length)
+      if (pending === 0) for (const { release } of held.splice(0)) release()
+      return texts !== undefined
+    })
+    expect(texts).toEqual(keys.map((key) => key.padEnd(length)))
+    expect(peak).toBeGreaterThanOrEqual(least)
+    expect(peak).toBeLessThanOrEqual(most)
   })
 })
