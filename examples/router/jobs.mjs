@@ -99,7 +99,17 @@ export class JobClient {
     this.#bus.publish({ system: 'jobs', type: `commands.${name}`, path, data })
     const { accepted, error, event } = await reply.wait()
     if (!accepted) throw error ?? new Error(`${name} was rejected`)
-    if (name === 'start') this.#acceptedIds.set(path, event.id)
+    if (name === 'start') this.#noteStart(path, event.id)
+  }
+
+  #noteStart(path, id) {
+    this.#acceptedIds.delete(path) // keeps the map in the order of the IDs
+    this.#acceptedIds.set(path, id)
+    // Once the bus has dropped a start, it has no earlier result either.
+    for (const [oldPath, oldId] of this.#acceptedIds) {
+      if (oldId >= this.#bus.earliestAvailableId) break
+      this.#acceptedIds.delete(oldPath)
+    }
   }
 
   /** Resolves with the result of a job. `since` also finds a result that has already been published. */

@@ -113,3 +113,10 @@ test('requests share one listener on the shutdown signal, which ends them after 
   stop.abort()
   expect(await Promise.all(bodies)).toEqual(['ended', 'ended', 'ended'])
 })
+
+test('the last request takes its listener along, since Node never collects a combined signal that has one', async () => {
+  const { app, stop, url } = await deploy(() => new Response('text', { headers: { connection: 'close' } }))
+  await (await fetch(url)).text()
+  app.closeAllConnections()
+  await expect.poll(() => collect().then(() => getEventListeners(stop.signal, 'abort'))).toEqual([])
+})
