@@ -40,3 +40,16 @@ describeOnPgBouncer('a bus without a ringSize behind PgBouncer', () => {
     await expectNoticeAt(await startPgBouncer((await PostgresServer.start()).url, 'transaction'))
   })
 })
+
+describeOnPostgres('a bus without a ringSize that opens in a group', () => {
+  it.each([0, 600_000])('gives notice that it shrinks a long log, with a ttlMs of %i', async (ttlMs) => {
+    const pool = poolOf((await PostgresServer.start()).url)
+    await expectShrinkNotice(async (options) => {
+      const { createPostgresBus } = await import('../../src/backends/postgres/index.ts')
+      const others = [...'abcde'].map((key) => createPostgresBus({ pool, ttlMs, key }))
+      const bus = await createPostgresBus({ pool, ttlMs, ...options })
+      for (const other of others) await (await other).close()
+      return bus
+    })
+  })
+})

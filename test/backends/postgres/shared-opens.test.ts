@@ -1,7 +1,9 @@
 import { expect, it } from 'vitest'
 import type { PostgresBusOptions } from '../../../src/backends/postgres/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
+import { resumable } from '../../../src/integrations/fetch/index.ts'
 import { range } from '../../support/bus/frames.ts'
+import { keyed } from '../../support/fetch/requests.ts'
 import { publish, replayedIds } from '../../support/log/shared-bus.ts'
 import {
   age,
@@ -67,6 +69,23 @@ describeWithDatabases('opens that would wait for a connection', (databases) => {
     const before = await contentsOf(url)
     await openAll(url)
     expect(await contentsOf(url)).toEqual(before)
+  })
+
+  it('take one statement for the logs of a resumable response, and its first writes another', async () => {
+    const url = await databases.create()
+    const { pool, traffic } = recordingPool(url)
+    const open = async (key: string) => (await node(url, { pool, key, ttlMs: HOUR })).bus
+    const processes = await open('processes')
+    const writes = () => traffic.statements.filter((text) => /sync_and_hold|append|call_group/.test(text))
+    const route = resumable(() => Response.json(writes().length), {
+      open: (id) => (id === 'processes' ? processes : open(id)),
+      ownerOf: () => 'ann',
+      nameOf: () => 'chat',
+    })
+    await until(() => traffic.pending === 0)
+    traffic.statements.length = 0
+    expect(await (await route(keyed())).json()).toBe(2)
+    await route.drain()
   })
 
   it('treat keys as text', async () => {
