@@ -54,7 +54,7 @@ Each load lasts ${STEP_SECONDS} s; above a server's throughput, latency would ke
 const MANY_RESPONSES = `Each model response has one reader, and sends ${TOKENS_PER_SECOND} tokens a second for ${RESPONSE_SECONDS} s. Responses start at a steady rate on open connections, and are measured
 once as many end as start. A proxy adds ${ROUND_TRIP_MS} ms to each round trip to Redis or PostgreSQL. The figures for 100 responses are medians of three samples, and the others are from one.
 The time to the first byte runs from the request to the response headers, and excludes connecting. For \`resumable\`, it includes creating the log that stores the response.
-resumable-stream keeps the tokens only in the memory of the process that writes them, so it does less work.
+resumable-stream keeps the tokens only in the memory of the process that writes them, so it does less work. Here it is awaited, but an app need not await it, and its first byte then waits for no round trip.
 A first byte that takes seconds means that the machine, which also runs the backend and the readers, cannot sustain that load.`
 
 const CAPTIONS = { 'Busy room': BUSY_ROOM, 'Many responses': MANY_RESPONSES }
@@ -62,6 +62,7 @@ const CAPTIONS = { 'Busy room': BUSY_ROOM, 'Many responses': MANY_RESPONSES }
 /** What a reader of a section's table must know to compare its figures. */
 const SECTION_NOTES = {
   ...CAPTIONS,
+  'Many responses': `${MANY_RESPONSES}\nA page load is one call of \`replay\` in an idle process, without HTTP. For resumable-stream, it includes reading the chat's stream ID from Redis.`,
   'Event bus':
     'Of the other libraries, only RxJS keeps a history, in a `ReplaySubject`. The rest cannot replay, so they do less work.',
   Router: 'The emitters in this section keep no history and cannot replay, so they do less work.',

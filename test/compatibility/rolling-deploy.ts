@@ -160,7 +160,7 @@ export function testSharing(start: () => Promise<Open>): void {
       await Promise.all([writer.drain(), reader.drain()])
     })
 
-    test('one finds a response of the other by name, and stops it', async () => {
+    test('one finds a response of the other by name beneath finished ones, and stops it', async () => {
       const open = await opener()
       const { calls, handler } = scripted()
       const routeOf = (version: Package) =>
@@ -172,6 +172,13 @@ export function testSharing(start: () => Promise<Open>): void {
       const [writer, reader] = [routeOf(packageOf(firstName)), routeOf(packageOf(secondName))]
       await writer(keyed())
       calls[0]?.write('one')
+      // The oldest and the newest release are enough for that many.
+      const isDeep = [RELEASES[0], RELEASES.at(-1)].some((name) => name === firstName || name === secondName)
+      for (let n = 1; n <= (isDeep ? 60 : 2); n++) {
+        const response = await writer(keyed({ 'idempotency-key': `later ${n}` }))
+        calls[n]?.end()
+        await response.text()
+      }
       const text = textReader(await reader.replay(keyed(), 'chat'))
       expect(await text.next()).toBe('one')
       await reader.stop(keyed(), 'chat')

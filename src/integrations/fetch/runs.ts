@@ -173,9 +173,10 @@ export class Runs {
 
   /**
    * Settles when no run is in use, or after `ms`. Then it ends the answers that handlers here are still writing. Shared logs are
-   * closed as soon as nobody uses them, since an open one may keep the process alive.
+   * closed as soon as nobody uses them, since an open one may keep the process alive. `drainLists` runs beside the last
+   * writes, so that a stalled log is waited for only once.
    */
-  async drain(ms: number): Promise<void> {
+  async drain(ms: number, drainLists: () => Promise<void>): Promise<void> {
     for (const run of this.#used) run.flushLog()
     let isLate = false
     const cancel = after(
@@ -189,7 +190,7 @@ export class Runs {
     while (this.#used.size > 0 && !isLate) await this.#quiet.next()
     cancel()
     const written = [...this.#used].filter((run) => run.claim && !run.isRemote && !run.end)
-    await Promise.all(written.map((run) => run.finish('writer_lost')))
+    await Promise.all([...written.map((run) => run.finish('writer_lost')), drainLists()])
     if (!this.#openLog) return
     this.#isDrained = true
     for (const run of this.#idle.keys()) this.#closeLog(run)
