@@ -93,7 +93,7 @@ export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
   return (
     <form action={onAsk}>
       {messages.map((message) => textOf(message) && <p key={message.id}>{textOf(message)}</p>)}
-      <output>{error && (error.message || 'The request failed.')}</output>
+      <output>{error && messageOf(error)}</output>
       <input name="question" />
       <button type="button" disabled={!isResponding} onClick={onStop}>
         Stop
@@ -103,4 +103,9 @@ export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
       </button>
     </form>
   )
+}
+
+function messageOf(error: Error & { code?: unknown }) {
+  if (error.code === 'run_stopped') return 'This response was stopped in another tab.'
+  return error.message || 'The request failed.'
 }
