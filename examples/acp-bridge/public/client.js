@@ -3,6 +3,8 @@
  *
  * @typedef {object} View
  * @property {() => void} clear The history follows.
+ * @property {() => void} conceal Hides the history until `reveal`, or until it pauses.
+ * @property {() => void} reveal
  * @property {(update: object) => void} update
  * @property {(isWorking: boolean, stopReason?: string) => void} setWorking May repeat the current state.
  * @property {(title: string, options: object[], signal: AbortSignal) => Promise<object>} askPermission
@@ -95,7 +97,7 @@ class Session {
         ? this.#peer.request('session/resume', { ...params, replayFrom: { type: 'start' } })
         : this.#peer.request('session/load', params)
     }
-    this.#loading = this.#loading.then(request, request)
+    this.#loading = this.#loading.then(request, request).finally(() => this.view.reveal())
     return this.#loading
   }
 
@@ -131,6 +133,7 @@ class Session {
       case '_resumable_bus/history':
         this.#skipsEcho = false
         view.clear()
+        view.conceal()
         if (this.#moveOffer) this.#offerMove()
         break
       case '_resumable_bus/state_resync_required':

@@ -6,6 +6,8 @@ import { element, printable } from './text.js'
 
 /** The transcript scrolls along while its end is at most this many pixels away. */
 const NEAR_END = 60
+/** A history that pauses this long is shown, as during a permission request or an outage. */
+const HISTORY_PAUSE_MS = 500
 /** The class of each kind of message. */
 const MESSAGES = new Map([
   ['user_message', 'user'],
@@ -41,8 +43,21 @@ export function createTranscript(root, isReplayed = () => false) {
     })
   }
 
+  /** While a history arrives, the browser would lay it out again every few messages. */
+  let revealTimer
+  const conceal = () => {
+    root.classList.add('loading')
+    clearTimeout(revealTimer)
+    revealTimer = setTimeout(reveal, HISTORY_PAUSE_MS)
+  }
+  const reveal = () => {
+    root.classList.remove('loading')
+    follow()
+  }
+
   /** Pending permission requests stay at the end. */
   const insert = (node) => {
+    if (root.classList.contains('loading')) conceal()
     root.insertBefore(node, permissions.keys().next().value ?? null)
     follow()
   }
@@ -108,6 +123,8 @@ export function createTranscript(root, isReplayed = () => false) {
   }
 
   return {
+    conceal,
+    reveal,
     /** The text of the agent's messages. */
     get text() {
       const responses = [...items.values()].filter(({ kind }) => kind === 'response')
