@@ -21,7 +21,8 @@ import { openTransport, type SseTransportOptions } from './transport.ts'
 export type { EndReason } from '../stream/byte-pump.ts'
 export type { TransportStream } from '../stream/transport.ts'
 export type { ChannelResolver, ChannelSource, ServeChannelsOptions } from './channel-options.ts'
-export type { ResponseHeaders, SseStreamOptions, StreamClosed, StreamOpened } from './options.ts'
+export type { ResponseHeaders } from './headers.ts'
+export type { SseStreamOptions, StreamClosed, StreamOpened } from './options.ts'
 export type { SseTransportOptions } from './transport.ts'
 
 /**

@@ -7,11 +7,11 @@ import { onAbort } from '../../util/on-abort.ts'
 import { now } from '../../util/timer.ts'
 import type { BytePump, EndReason, Source } from '../stream/byte-pump.ts'
 import { CHUNK_BYTES, type Chunk, partsOf } from '../stream/chunk.ts'
+import { commentBlock, HEARTBEAT } from './blocks.ts'
 import { Channel, type ChannelHost } from './channel.ts'
 import type { ChannelEndpoint } from './channel-options.ts'
 import type { Bytes } from './encoder.ts'
 import { LOAD_BUDGET_BYTES, LoadBudget } from './load-budget.ts'
-import { commentBlock, HEARTBEAT } from './options.ts'
 import { CURSOR_MS, createPump, type PollProgress } from './poll.ts'
 
 /** A poll that has something for its client begins no more loads after this long, since a proxy may hold all of it. */

@@ -3,7 +3,6 @@
 import type { SubscribeOptions } from '../../core/bus-like.ts'
 import type { AnyEvents, EventOf, Frame } from '../../core/event.ts'
 import { EPOCH_PATTERN } from '../../protocol/cursor.ts'
-import { RESUMED, TEXT_MESSAGES } from '../../protocol/stream-params.ts'
 import { type AsyncContext, captureContext } from '../../util/async-context.ts'
 import { check, wrongType } from '../../util/check.ts'
 import { invalidArgument, outOfRange } from '../../util/errors.ts'
@@ -11,15 +10,11 @@ import { plainOptions } from '../../util/instance-options.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import type { Cursor } from '../../wire/last-event-id/index.ts'
 import type { DurationLimits, EndReason } from '../stream/byte-pump.ts'
-import { addVary, CACHE_CONTROL } from '../stream/cache-headers.ts'
 import { checkMaxDuration } from '../stream/max-duration.ts'
-import { EVENT_NAME, messageBlock } from './messages.ts'
+import { heartbeatNotice, retryBlock } from './blocks.ts'
+import { type ResponseHeaders, responseHeaders } from './headers.ts'
+import { EVENT_NAME, greetingOf, heartbeatOf } from './messages.ts'
 import { isProjection, type SnapshotOption } from './snapshot-source.ts'
-
-/** Headers in the forms that frameworks use, including numbers, arrays for repeated headers, and undefined values. */
-export type ResponseHeaders =
-  | Readonly<Record<string, string | number | readonly string[] | undefined>>
-  | Headers
 
 /** The argument of `onOpen`: where the client asked the stream to start. */
 export interface StreamOpened {
@@ -260,20 +255,6 @@ interface Defaults extends DurationLimits {
   event: boolean
 }
 
-/** A comment: no client shows it, and no cursor moves. */
-export const HEARTBEAT = ': heartbeat\n\n'
-
-export const RESUME_NOTICE = /* @__PURE__ */ commentBlock(RESUMED)
-
-export function commentBlock(text: string): string {
-  return `: ${text}\n\n`
-}
-
-/** From this comment, `HeartbeatMonitor` in src/client knows after how long a silence the connection is dead. */
-function heartbeatNotice(heartbeatMs: number): string {
-  return heartbeatMs < Infinity ? `: heartbeat ${heartbeatMs}\n\n` : ''
-}
-
 /**
  * Checks the options, but for those that `subscribe` has, which the bus checks. Throws `TypeError` or `RangeError` naming the
  * option. The headers of the response come apart, since a stream need not keep them. `known` is as in `readOptions`.
@@ -312,6 +293,8 @@ export function checkSettings(options: SseStreamOptions, known?: object): Stream
   checkSnapshotOption(options)
   checkViewOption(options)
   const { headers, retryMs, greeting, heartbeatEvent, ...rest } = plainOptions(options, STREAM_RULES)
+  // This form accepts reserved names, and programs may depend on that.
+  if (typeof heartbeatEvent !== 'object') checkPattern('heartbeatEvent', heartbeatEvent, EVENT_NAME)
   const heartbeatMs = checked.heartbeatMs || Infinity
   const stallTimeoutMs = checked.stallTimeoutMs || Infinity
   // A limit that nobody asked for must not lose events.
@@ -332,25 +315,6 @@ export function checkSettings(options: SseStreamOptions, known?: object): Stream
     heartbeat: heartbeatOf(options),
     context: contextOf(options),
   })
-}
-
-function greetingOf({ greeting, heartbeatEvent, heartbeatMs, data = 'envelope' }: SseStreamOptions): string {
-  const hasText = [greeting, heartbeatEvent].some(
-    (one) => typeof one === 'object' && typeof one?.data === 'string',
-  )
-  const notice = hasText && data === 'envelope' ? commentBlock(TEXT_MESSAGES) : ''
-  if (greeting === undefined) return notice
-  // A client would otherwise take a greeting named `ping` for the first of regular heartbeats.
-  const noHeartbeats = heartbeatMs === 0 && data === 'envelope' ? heartbeatNotice(0) : ''
-  return notice + noHeartbeats + messageBlock('greeting', greeting)
-}
-
-function heartbeatOf({ heartbeatEvent }: SseStreamOptions): string {
-  if (heartbeatEvent === undefined) return HEARTBEAT
-  if (typeof heartbeatEvent === 'object') return messageBlock('heartbeatEvent', heartbeatEvent)
-  // This form accepts reserved names, and programs may depend on that.
-  checkPattern('heartbeatEvent', heartbeatEvent, EVENT_NAME)
-  return `event: ${heartbeatEvent}\ndata: {}\n\n`
 }
 
 const anyContext: AsyncContext = (callback, ...args) => callback(...args)
@@ -389,48 +353,4 @@ function checkViewOption({ view, snapshot, format, cursor }: SseStreamOptions): 
       "view cannot be combined with format or cursor: 'id', whose event IDs cannot include the view",
     )
   }
-}
-
-/** `retry:`, or nothing for 0. Out of a range each client draws its own, so that not all come back at once. */
-export function retryBlock(retryMs: SseStreamOptions['retryMs'] = 3000): string {
-  const [min, max] =
-    typeof retryMs === 'object' && retryMs?.[Symbol.iterator]
-      ? retryMs
-      : [retryMs as number, retryMs as number]
-  check('retryMs', min, 'number', 0, Number.MAX_SAFE_INTEGER)
-  check('retryMs', max, 'number', min, Number.MAX_SAFE_INTEGER)
-  const drawn = min + Math.floor(Math.random() * (max - min + 1))
-  return drawn ? `retry: ${drawn}\n\n` : ''
-}
-
-/** HTTP/2 forbids them. In HTTP/1.1 they belong to the server, which owns the connection. */
-const HEADERS_OF_THE_CONNECTION =
-  /^(transfer-encoding|content-encoding|content-length|connection|keep-alive)$/i
-
-const DEFAULT_HEADERS = {
-  'content-type': 'text/event-stream',
-  'cache-control': CACHE_CONTROL,
-  'x-accel-buffering': 'no',
-}
-
-const SELECTING_HEADERS = ['Last-Event-ID', 'SSE-Poll', 'SSE-Ephemeral']
-
-function responseHeaders(given: ResponseHeaders = {}): Headers {
-  const headers = new Headers()
-  const entries = typeof given.forEach === 'function' ? (given as Headers) : Object.entries(given)
-  for (const [name, values] of entries) {
-    if (HEADERS_OF_THE_CONNECTION.test(name)) throw invalidArgument(`headers must not set ${name}`)
-    for (const value of [values].flat()) {
-      // `Headers` would take it, Node does not.
-      if (/[^\t -~\x80-\xff]/.test(`${value}`)) {
-        throw invalidArgument(`headers must not contain control characters: ${name}`)
-      }
-      if (value !== undefined) headers.append(name, `${value}`)
-    }
-  }
-  for (const [name, value] of Object.entries(DEFAULT_HEADERS)) {
-    if (!headers.has(name)) headers.set(name, value)
-  }
-  addVary(headers, SELECTING_HEADERS)
-  return headers
 }

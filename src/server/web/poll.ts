@@ -7,8 +7,9 @@ import { MIN_POLL_MS, POLL_START, type PollResult, pollEnd } from '../../protoco
 import { after, now } from '../../util/timer.ts'
 import { BytePump, type EndReason, type Source } from '../stream/byte-pump.ts'
 import type { Chunk } from '../stream/chunk.ts'
+import { commentBlock } from './blocks.ts'
 import type { Bytes } from './encoder.ts'
-import { commentBlock, type StreamSettings } from './options.ts'
+import type { StreamSettings } from './options.ts'
 
 /** How often an idle stream without heartbeats moves its client's cursor past events that were filtered. */
 export const CURSOR_MS = 8000

@@ -7,15 +7,10 @@ import type { OptionRules } from '../../util/read-options.ts'
 import { cursorBlock } from '../../wire/sse/block.ts'
 import { BytePump, type EndReason, type Source } from '../stream/byte-pump.ts'
 import { type TransportStream, transportClosedError } from '../stream/transport.ts'
+import { commentBlock, HEARTBEAT, RESUME_NOTICE } from './blocks.ts'
 import type { Bytes } from './encoder.ts'
 import { type LargeText, shareIfLarge } from './large-texts.ts'
-import {
-  checkServerOptions,
-  commentBlock,
-  HEARTBEAT,
-  RESUME_NOTICE,
-  type SseStreamOptions,
-} from './options.ts'
+import { checkServerOptions, type SseStreamOptions } from './options.ts'
 
 /** Options for `sseTransport`. With `maxDurationMs`, the session's `graceMs` must allow for a reconnect. */
 export interface SseTransportOptions
