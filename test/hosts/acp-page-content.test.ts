@@ -26,6 +26,26 @@ describeGuidePage('content', (startPage) => {
       return { type: 'diff', changes: [{ operation: 'modify', path }], patch: { format: 'git_patch', text } }
     }
 
+    test('a history appears in batches while the response to its load is late', async () => {
+      const tab = await play(version, {})
+      await statusOf(tab).toContain('Done')
+      const history = await conversationOf(tab)
+      await tab.routeWebSocket('**/acp', (socket) => {
+        let isLoading = false
+        socket.connectToServer().onMessage((text) => {
+          const { method } = JSON.parse(`${text}`)
+          isLoading ||= method === '_resumable_bus/history'
+          if (method || !isLoading) socket.send(text)
+        })
+      })
+      await tab.addInitScript('ticks = []; setInterval = (tick) => -ticks.push(tick)')
+      await tab.reload()
+      await eventually(() => tab.locator('[role=log] > *').allTextContents()).toEqual(history)
+      expect(await conversationOf(tab)).toEqual([])
+      await tab.evaluate('ticks.forEach((tick) => tick())')
+      expect(await conversationOf(tab)).toEqual(history)
+    })
+
     test('a dialog marks only the changed lines, and shows the whole input as text', async () => {
       const long = file('line', 2000)
       const content = [

@@ -62,7 +62,7 @@ describeGuidePage('outages', (startPage) => {
     await writeFile(join(app.cwd, 'acknowledges-late'), '')
     const tab = await playOffline(app, { updates })
     expect(await formOf(tab)).toEqual({ input: '', problem: '' })
-    expect(await conversationOf(tab)).toEqual(['play', 'Played'])
+    await eventually(() => conversationOf(tab)).toEqual(['play', 'Played'])
   })
 
   test("a prompt whose turn has failed is given back with the agent's error", async () => {

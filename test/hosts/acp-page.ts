@@ -153,7 +153,7 @@ export async function playScenes(app: GuidePage, { storesMode = false } = {}): P
     for (const each of [tab, second]) await statusOf(each).toMatch(status)
     await second.reload()
     await statusOf(second).toMatch(status)
-    expect(await conversationOf(second)).toEqual(await conversationOf(tab))
+    await eventually(() => conversationOf(second)).toEqual(await conversationOf(tab))
     expect(await tab.getByRole('dialog').count()).toBe(0)
   }
 

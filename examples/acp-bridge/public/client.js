@@ -3,8 +3,7 @@
  *
  * @typedef {object} View
  * @property {() => void} clear The history follows.
- * @property {() => void} conceal Hides the history until `reveal`, or until it pauses.
- * @property {() => void} reveal
+ * @property {(response: Promise<object>) => Promise<object>} whileLoading
  * @property {(update: object) => void} update
  * @property {(isWorking: boolean, stopReason?: string) => void} setWorking May repeat the current state.
  * @property {(title: string, options: object[], signal: AbortSignal) => Promise<object>} askPermission
@@ -93,11 +92,13 @@ class Session {
     const params = { ...this.#setup, sessionId: this.id }
     const request = () => {
       if (this.#moveOffer) return undefined
-      return this.#version === 2
-        ? this.#peer.request('session/resume', { ...params, replayFrom: { type: 'start' } })
-        : this.#peer.request('session/load', params)
+      const response =
+        this.#version === 2
+          ? this.#peer.request('session/resume', { ...params, replayFrom: { type: 'start' } })
+          : this.#peer.request('session/load', params)
+      return this.view.whileLoading(response)
     }
-    this.#loading = this.#loading.then(request, request).finally(() => this.view.reveal())
+    this.#loading = this.#loading.then(request, request)
     return this.#loading
   }
 
@@ -133,7 +134,6 @@ class Session {
       case '_resumable_bus/history':
         this.#skipsEcho = false
         view.clear()
-        view.conceal()
         if (this.#moveOffer) this.#offerMove()
         break
       case '_resumable_bus/state_resync_required':

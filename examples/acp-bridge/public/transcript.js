@@ -6,8 +6,7 @@ import { element, printable } from './text.js'
 
 /** The transcript scrolls along while its end is at most this many pixels away. */
 const NEAR_END = 60
-/** A history that pauses this long is shown, as during a permission request or an outage. */
-const HISTORY_PAUSE_MS = 500
+const HISTORY_BATCH_MS = 1000
 /** The class of each kind of message. */
 const MESSAGES = new Map([
   ['user_message', 'user'],
@@ -24,6 +23,7 @@ export function createTranscript(root, isReplayed = () => false) {
   /** For each pending permission request: its card, and the function that cancels it. */
   const permissions = new Map()
   let isFollowing = true
+  let isLoading = false
 
   // Only scrolling up stops it: the end may have moved away since the last frame.
   let lastTop = 0
@@ -43,21 +43,8 @@ export function createTranscript(root, isReplayed = () => false) {
     })
   }
 
-  /** While a history arrives, the browser would lay it out again every few messages. */
-  let revealTimer
-  const conceal = () => {
-    root.classList.add('loading')
-    clearTimeout(revealTimer)
-    revealTimer = setTimeout(reveal, HISTORY_PAUSE_MS)
-  }
-  const reveal = () => {
-    root.classList.remove('loading')
-    follow()
-  }
-
   /** Pending permission requests stay at the end. */
   const insert = (node) => {
-    if (root.classList.contains('loading')) conceal()
     root.insertBefore(node, permissions.keys().next().value ?? null)
     follow()
   }
@@ -69,7 +56,10 @@ export function createTranscript(root, isReplayed = () => false) {
   }
 
   const itemOf = (key, create) => {
-    if (!items.has(key)) items.set(key, create())
+    if (!items.has(key)) {
+      items.set(key, create())
+      items.get(key).root.hidden = isLoading
+    }
     return items.get(key)
   }
 
@@ -122,9 +112,23 @@ export function createTranscript(root, isReplayed = () => false) {
     items.delete(`plan ${planId}`)
   }
 
+  const reveal = () => {
+    for (const item of items.values()) item.root.hidden = false
+    follow()
+  }
+
   return {
-    conceal,
-    reveal,
+    /** Shows a history in batches while it arrives, or the browser would lay it out again every few messages. */
+    whileLoading(response) {
+      const timer = setInterval(reveal, HISTORY_BATCH_MS)
+      isLoading = true
+      return response.finally(() => {
+        isLoading = false
+        clearInterval(timer)
+        reveal()
+      })
+    },
+
     /** The text of the agent's messages. */
     get text() {
       const responses = [...items.values()].filter(({ kind }) => kind === 'response')

@@ -37,7 +37,7 @@ test.each(ENDS.flatMap((steps) => [undefined, 0].map((cursor) => ({ steps, curso
   'after $steps, a stream with the cursor $cursor stays open and drops its messages',
   async ({ steps, cursor }) => {
     const { clock, stream, retained } = await after(steps, cursor)
-    await clock.pass(GRACE_MS)
+    await clock.pass(GRACE_MS + (cursor === undefined ? 0 : 60_000))
     expect(stream.ended).toBe(false)
     expect(await retained()).toEqual([])
   },
@@ -63,4 +63,10 @@ test('a session that was opened again keeps its messages', async () => {
   const { clock, retained } = await after(['load', 'close', 'load'])
   await clock.pass(2 * GRACE_MS)
   expect(await retained()).toEqual(['text', 'text'])
+})
+
+test('a client with a cursor has time to notice a silent link, besides its grace period', async () => {
+  const { clock, retained } = await after(['load', 'close'], 0)
+  await clock.pass(GRACE_MS + 30_000)
+  expect(await retained()).toEqual(['text'])
 })
