@@ -35,6 +35,8 @@ export interface ClientConnection {
   whenCaughtUp(sessionId: string | undefined): Promise<void> | undefined
   /** Resolves when the client may have become ready for more history. Undefined if it is ready. */
   whenReady(sessionId: string): Promise<void> | undefined
+  /** The session was closed without a request of this client. For a transport that retains messages by session. */
+  sessionClosed?(sessionId: string): void
   /** The agent will send nothing more. The client's pending requests have already failed. */
   agentGone(): void
 }

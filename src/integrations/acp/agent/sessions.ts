@@ -332,6 +332,7 @@ export class Sessions implements SessionHost {
       for (const client of isActive && ending !== 'stopped' ? session.participants.all : []) {
         if (client === requester) continue
         session.history.requireResync(client, ending === 'moved' ? 'session_moved' : 'session_closed')
+        if (ending !== 'moved') client.sessionClosed?.(sessionId)
       }
       this.#stopUnusedTimer(session)
       this.#sessions.delete(sessionId)

@@ -176,6 +176,10 @@ export class HttpConnection extends Connection {
     return this.sessions.hasEnded(sessionId) && this.#willReopen(sessionId)
   }
 
+  sessionClosed(sessionId: string): void {
+    this.sessions.get(sessionId)?.trimLater(() => !this.agent.sessions.get(sessionId)?.participants.has(this))
+  }
+
   hasOpened(sessionId: string): boolean {
     return this.sessions.get(sessionId)?.wasOpened ?? false
   }

@@ -18,12 +18,14 @@ async function after(steps: string[], cursor?: number) {
       else if (id !== undefined) agent.respond({ id })
     },
   })
-  const connection = await scene({}, () => agent).initialize()
+  const { initialize } = scene({ authorize: () => 'ada' }, () => agent)
+  const connection = await initialize()
   await connection.get()
   const stream = await connection.get('s', cursor)
   for (const [at, step] of steps.entries()) {
     const params = { sessionId: 's', cwd: '/', mcpServers: [], fails: step === 'failed load' }
-    await connection.post({ id: at + 1, method: `session/${step.replace('failed ', '')}`, params })
+    const sender = step.startsWith("another's") ? await initialize() : connection
+    await sender.post({ id: at + 1, method: `session/${step.split(' ').at(-1)}`, params })
     await clock.pass(100)
   }
   expect(stream.chunks).toContain('text')
@@ -31,7 +33,13 @@ async function after(steps: string[], cursor?: number) {
   return { clock, stream, retained }
 }
 
-const ENDS = [['load', 'close'], ['load', 'delete'], ['load', 'archive'], ['failed load']]
+const ENDS = [
+  ['load', 'close'],
+  ['load', 'delete'],
+  ['load', 'archive'],
+  ['load', "another's delete"],
+  ['failed load'],
+]
 
 test.each(ENDS.flatMap((steps) => [undefined, 0].map((cursor) => ({ steps, cursor }))))(
   'after $steps, a stream with the cursor $cursor stays open and drops its messages',
@@ -59,11 +67,14 @@ test('a client that is away at the end of the grace period can resume, and the m
   expect(await retained()).toEqual([])
 })
 
-test('a session that was opened again keeps its messages', async () => {
-  const { clock, retained } = await after(['load', 'close', 'load'])
-  await clock.pass(2 * GRACE_MS)
-  expect(await retained()).toEqual(['text', 'text'])
-})
+test.each(['close', "another's archive"])(
+  'a session that was opened again after %s keeps its messages',
+  async (end) => {
+    const { clock, retained } = await after(['load', end, 'load'])
+    await clock.pass(2 * GRACE_MS)
+    expect(await retained()).toEqual(['text', 'text'])
+  },
+)
 
 test('a client with a cursor has time to notice a silent link, besides its grace period', async () => {
   const { clock, retained } = await after(['load', 'close'], 0)
