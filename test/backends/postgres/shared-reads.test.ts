@@ -36,7 +36,7 @@ async function openAll(url: string, options: Partial<PostgresBusOptions> = {}) {
   const nodes = KEYS.map((key) => node(url, { checkIntervalMs: Infinity, ...options, pool, key }))
   const buses = (await Promise.all(nodes)).map(({ bus }) => bus)
   link.count = 0
-  return { buses, link }
+  return { pool, buses, link }
 }
 
 /**
@@ -61,9 +61,9 @@ describeWithDatabases('a crowd of readers', (databases) => {
       writers.map((bus, at) => bus.publish({ type: 'said', data: textOf(`${at + 1}`, length) })),
     )
     await Promise.all(writers.map((bus) => bus.close()))
-    const { buses, link } = await openAll(url, options)
+    const { pool, buses, link } = await openAll(url, options)
     link.intercept = likeDistantServer()
-    return { url, buses, link }
+    return { url, pool, buses, link }
   }
 
   it.each([{}, { ttlMs: HOUR }, { maxAgeMs: HOUR, maxRingBytes: 5000 }, { readOnly: true }])(
@@ -132,12 +132,13 @@ describeWithDatabases('a crowd of readers', (databases) => {
     expect(await sql(url, "select from pg_locks where locktype = 'advisory' and classid = 7")).toEqual([])
   })
 
-  it('reads its events while its groups get no reply', async () => {
-    const { buses, link } = await crowd()
+  it.each([false, true])('reads and opens while its groups get no reply, readOnly: %s', async (readOnly) => {
+    const { url, pool, buses, link } = await crowd({ readOnly })
     const lost: string[] = []
     link.intercept = (query, send) =>
       isGroup(query) ? new Promise(() => lost.push(JSON.parse(query.values?.[0])[0][0])) : send()
     expect(await Promise.all(buses.map(pagedIds))).toEqual(KEYS.map(() => [1]))
-    expect(lost).toContain('sync_with_age')
+    expect(lost).toContain(readOnly ? 'inspect' : 'sync_with_age')
+    expect((await node(url, { pool, readOnly, key: '1' })).bus.lastEventId).toBe(1)
   })
 })
