@@ -71,11 +71,11 @@ export class ListLog {
     return { runs: runs.slice(0, RUNS_PER_NAME), endedTokens }
   }
 
-  /** Resolves when the ends of the added runs are stored, or have failed. */
+  /** First stores the ends of the added runs. Never rejects. */
   async close(): Promise<void> {
     const added = this.#isCommon ? [...this.#added] : []
     await Promise.allSettled(added.map(([token, stored]) => stored.then(() => this.#publish('ended', token))))
-    this.#bus?.then(release).catch(() => {})
+    await this.#bus?.then(release).catch(() => {})
   }
 
   async #publish(type: 'run' | 'ended', data: unknown): Promise<unknown> {
