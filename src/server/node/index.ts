@@ -37,6 +37,7 @@ import {
   untilItsTurn,
   writeHead,
 } from './exchange.ts'
+import { withoutOwnConnection } from './own-headers.ts'
 import { requestOf } from './request.ts'
 import { earlierSetback, sendAway } from './send-away.ts'
 import { NodeSink } from './sink.ts'
@@ -115,7 +116,7 @@ export function serveSse<Events = AnyEvents>(
     req,
     res,
     () => checkBus(bus),
-    (request) => answerSse(bus, request, options as SseStreamOptions, nodeBytes),
+    (request) => answerSse(bus, request, withoutOwnConnection(options as SseStreamOptions, res), nodeBytes),
     () => reportGone(bus, options as SseStreamOptions),
   )
 }
@@ -156,7 +157,7 @@ export function serveChannels(
     req,
     res,
     () => check('resolve', resolve, 'function'),
-    (request) => answerChannels(resolve, request, withBody, options, nodeBytes),
+    (request) => answerChannels(resolve, request, withBody, withoutOwnConnection(options, res), nodeBytes),
   )
 }
 
@@ -228,7 +229,7 @@ export function sseTransport(
   options: SseTransportOptions = {},
 ): TransportStream {
   checkPair(req, res)
-  const open = openTransport(options, nodeBytes, CLOSE_TIMEOUT_MS)
+  const open = openTransport(withoutOwnConnection(options, res), nodeBytes, CLOSE_TIMEOUT_MS)
   // A stream that waits behind another may never begin, and would only hold the slot of its session.
   if (isPipelined(req, res) && transportSockets.has(req.socket)) res.destroy()
   if (isGone(req, res)) open.stream.onClosed()

@@ -144,7 +144,8 @@ export interface SseStreamOptions<Events = AnyEvents>
   /**
    * Additional response headers. They replace the defaults for `Content-Type`, `Cache-Control` and `X-Accel-Buffering`,
    * and add to `Vary`. **Keep `private` in `Cache-Control`, or a CDN may serve the stream to other users.**
-   * `Connection`, `Keep-Alive`, `Transfer-Encoding`, `Content-Encoding` and `Content-Length` throw a `TypeError`.
+   * `Connection`, `Keep-Alive`, `Transfer-Encoding`, `Content-Encoding` and `Content-Length` throw a `TypeError`, except for a
+   * `connection` that Node's response already has.
    */
   headers?: ResponseHeaders | undefined
   /**
