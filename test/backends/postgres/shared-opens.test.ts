@@ -88,6 +88,17 @@ describeWithDatabases('opens that would wait for a connection', (databases) => {
     await route.drain()
   })
 
+  it('also share the statements that release their logs', async () => {
+    const url = await databases.create()
+    const { pool, traffic } = recordingPool(url)
+    const buses = await openAll(url, { pool, ttlMs: HOUR })
+    await node(url, { pool })
+    traffic.statements.length = 0
+    await Promise.all(buses.map((bus) => bus.close()))
+    await expect.poll(() => sql(url, 'select from resumable_bus.holds')).toEqual([])
+    expect(traffic.statements.length).toBeLessThan(COUNT / 2)
+  })
+
   it('treat keys as text', async () => {
     const url = await databases.create()
     const keys = range(1, COUNT).map((n) => `${n}'); select 1 --\\ %L %s $1 "é"`)
