@@ -30,3 +30,11 @@ test('streams and ACP have their own limit, and a header does not bypass that of
     429, 200, 200,
   ])
 })
+
+test('a reloaded page joins its response after the quota is used up', async () => {
+  const url = `http://127.0.0.1:${await deploy((_, res) => res.end())}/api/chat`
+  const ask = () => fetch(url, { method: 'POST' })
+  for (let sent = 0; sent < 100; sent++) await (await ask()).text()
+  const join = await fetch(`${url}/1/stream`, { headers: { 'resumable-run': 'start' } })
+  expect([(await ask()).status, join.status]).toEqual([429, 200])
+})
