@@ -57,6 +57,8 @@ export class RawClient implements Stream {
   #chunked = false
   #bodiless = false
   #chunkLeft = 0
+  /** What follows the last chunk is the connection's next response. */
+  #hasLastChunk = false
   /** Of a body with a length. */
   #lengthLeft = Infinity
   #cutAfter = Infinity
@@ -132,6 +134,7 @@ export class RawClient implements Stream {
   }
 
   #take(chunk: Buffer): void {
+    if (this.#hasLastChunk) return
     this.#pending = this.#pending.length === 0 ? chunk : Buffer.concat([this.#pending, chunk])
     if (this.status === 0 && !this.#takeHead()) return
     if (!this.#chunked) {
@@ -176,6 +179,7 @@ export class RawClient implements Stream {
     this.#chunkLeft = Number.parseInt(this.#pending.toString('latin1', 0, end), 16)
     this.#pending = this.#pending.subarray(end + 2)
     if (this.#chunkLeft === 0) {
+      this.#hasLastChunk = true
       this.ended = true
       return false
     }
