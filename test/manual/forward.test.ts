@@ -1,7 +1,7 @@
 /** The forwarding route of docs/production/deploying.md, between real servers. */
 
-import { getEventListeners } from 'node:events'
-import { createServer } from 'node:http'
+import { getEventListeners, once } from 'node:events'
+import { Agent, createServer, type IncomingMessage, request } from 'node:http'
 import { gzipSync } from 'node:zlib'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { connectChannels, watchBus } from '../../src/client/index.ts'
@@ -87,6 +87,22 @@ test('a response keeps its status and headers, and a redirect is not followed', 
   expect((await fetch(`${url}/moved`, { redirect: 'manual' })).status).toBe(307)
   expect((await fetch(`${url}/private`, { method: 'POST', body: 'question' })).status).toBe(401)
   expect((await fetch(`${url}/acp`)).headers.get('cache-control')).toContain('private')
+})
+
+test.each([413, 502])('an upload that gets an early %i does not block its connection', async (status) => {
+  const { api, url } = await deploy(() => new Response('too large', { status: 413 }))
+  if (status === 502) api.prependListener('request', (req) => req.socket.destroy())
+  const agent = new Agent({ keepAlive: true, maxSockets: 1 })
+  onTestFinished(() => agent.destroy())
+  async function send(method: string, body?: Buffer) {
+    const sent = request(url, { agent, method }).end(body)
+    const [response] = (await once(sent, 'response')) as [IncomingMessage]
+    await once(response.resume(), 'end')
+    return [response.statusCode, sent.socket]
+  }
+  const [first, socket] = await send('POST', Buffer.alloc(20e6))
+  const [second, reused] = await send('GET')
+  expect([first, second, reused === socket]).toEqual([status, status, true])
 })
 
 test('a shutdown ends the streams, and then responds with 502', async () => {
