@@ -14,9 +14,9 @@ export type { SqliteBusOptions, SqliteDiagnostic } from './options.ts'
  * Opens the bus for a key and restores its epoch, IDs and events. All buses in a process share one connection per file,
  * and buses with the same key share events. Only one process can have the file open.
  *
- * As on `EventBus`, `publish` returns the event and its ID synchronously. Subscribers receive it once it is stored, at
- * the end of the current event loop turn. If the write fails, `publish` returns undefined and reports `event_rejected`
- * with the reason `not_stored` and the error. Data must be JSON-serializable and is restored from JSON after a restart.
+ * As on `EventBus`, `publish` returns the event and its ID synchronously. Subscribers receive it once a microtask has
+ * committed it. If the write fails, `publish` returns undefined and reports `event_rejected` with the reason
+ * `not_stored` and the error. Data must be JSON-serializable and is restored from JSON after a restart.
  *
  * Throws a `TypeError` or `RangeError` (`code: 'invalid_argument'`) for an invalid option, and `SqliteBusError` if the file cannot
  * be used (`code: 'file_in_use'` if another process has it open). A failed call holds no resources.
