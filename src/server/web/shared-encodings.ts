@@ -7,6 +7,7 @@
  */
 
 import type { EncodingCache } from '../../core/encoding-cache.ts'
+import type { BusEvent } from '../../core/event.ts'
 import { SharedTimer } from '../../util/shared-timer.ts'
 import { now } from '../../util/timer.ts'
 import { CHUNK_BYTES, SLICE_BYTES } from '../stream/chunk.ts'
@@ -23,6 +24,16 @@ export interface Encoding {
   readonly lastId: number | undefined
   /** What a `format` returned. Another stream may use the bytes only if its own call returns the same. */
   readonly text?: string | undefined
+  /** Every stream of its group writes these bytes for the event. Never so with a `format`. */
+  readonly isShared?: boolean | undefined
+  /** What followed the event in the first stream that has written it in this microtask. */
+  burst?: Burst | undefined
+}
+
+/** Live events, and one chunk with the encoding before them and theirs. */
+export interface Burst {
+  readonly events: readonly BusEvent[]
+  readonly bytes: Uint8Array
 }
 
 const groups = /* @__PURE__ */ new Map<string, SharedEncodings>()
