@@ -215,6 +215,9 @@ describe('a page on HTTP/1.1', () => {
   })
 
   test('lets no more than two polls hang on a slow backend', async () => {
+    // A timestamp has room for only 12 random bits, so real draws sometimes tie.
+    let draws = 0
+    using _ = vi.spyOn(Math, 'random').mockImplementation(() => (++draws % 1000) / 1000)
     fakeBrowser()
     const site = new Site()
     site.options = {
