@@ -1,4 +1,4 @@
-/* The changes that can be made to a source file, and the probes that tell which tests reach each. */
+/* The changes that can be made to a source file, and a version of that file in which any of them can be switched on. */
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -6,109 +6,114 @@ import ts from 'typescript'
 
 export const ROOT = join(import.meta.dirname, '../..')
 
-const OPERATORS = {
-  '<': ['<='],
-  '<=': ['<'],
-  '>': ['>='],
-  '>=': ['>'],
-  '===': ['!=='],
-  '!==': ['==='],
-  '&&': ['||'],
-  '||': ['&&'],
-  '??': ['&&'],
-  '+': ['-'],
-  '-': ['+'],
-  '*': ['/'],
-  '%': ['*'],
-  '+=': ['-='],
-  '-=': ['+='],
-  '??=': ['='],
-  '++': ['--'],
-  '--': ['++'],
-}
+const OPERATORS = { '<': '<=', '<=': '<', '>': '>=', '>=': '>', '+': '-', '-': '+', '*': '/', '%': '*' }
+const ASSIGNMENTS = { '+=': '-=', '-=': '+=', '??=': '=', '||=': '=', '++': '--', '--': '++' }
+const EQUALITIES = { '===': '!==', '!==': '===' }
+/** The value with which an operand has no effect. */
+const NEUTRAL = { '&&': 'true', '||': 'false', '??': 'undefined' }
 
-/** All changes to one file: `{ file, line, start, end, text, probe }`, where `text` replaces that range. */
+/**
+ * All changes to one file: `{ file, line, start, end, text, kind }`, where `text` replaces the expression in that range. A change of the
+ * kind `value` still evaluates that expression, so a test in which the two values never differ need not run.
+ *
+ * Code that runs while a module loads is left out, since a change cannot be switched on there.
+ */
 export function mutantsOf(file) {
   const source = readFileSync(join(ROOT, file), 'utf8')
   const tree = ts.createSourceFile(file, source, ts.ScriptTarget.ES2022, true)
-  const mutants = []
-  const lineAt = (position) => tree.getLineAndCharacterOfPosition(position).line + 1
-  const replace = (node, text, start = node.getStart(tree), end = node.end) =>
-    mutants.push({ file, line: lineAt(start), start, end, text, probe: probeOf(node) })
-  const force = (condition) => {
-    replace(condition, 'true')
-    replace(condition, 'false')
+  const mutants = new Map()
+  const forced = new Set()
+
+  function add(node, kind, text, more) {
+    const [start, end] = [node.getStart(), node.end]
+    const line = tree.getLineAndCharacterOfPosition(start).line + 1
+    if (node.getText() === text || !ts.findAncestor(node, runsLater)) return
+    mutants.set(`${start} ${end} ${text}`, { file, line, start, end, text, kind, ...more })
   }
-  const visit = (node) => {
+  const edit = (node, part, text) =>
+    source.slice(node.getStart(), part.getStart()) + text + source.slice(part.end, node.end)
+
+  function force(node, ...values) {
+    const inner = ts.skipParentheses(node)
+    forced.add(inner)
+    for (const value of values) {
+      // Dropping each operand covers this.
+      if (NEUTRAL[operatorOf(inner)] !== value) add(inner, 'value', value)
+    }
+  }
+
+  function visitBinary(node) {
+    const { left, right, operatorToken } = node
+    const operator = operatorOf(node)
+    if (NEUTRAL[operator]) for (const operand of [left, right]) force(operand, NEUTRAL[operator])
+    else if (OPERATORS[operator]) {
+      const tokenRange = [operatorToken.getStart(), operatorToken.end]
+      const operators = [operator, OPERATORS[operator]]
+      add(node, 'operator', edit(node, operatorToken, operators[1]), { tokenRange, operators })
+    } else if (ASSIGNMENTS[operator]) add(node, 'code', edit(node, operatorToken, ASSIGNMENTS[operator]))
+    else if (EQUALITIES[operator] && !forced.has(node)) force(node, 'true', 'false')
+  }
+
+  function visit(node) {
     if (ts.isTypeNode(node) || ts.isImportDeclaration(node) || ts.isInterfaceDeclaration(node)) return
-    if (ts.isBinaryExpression(node)) {
-      for (const text of OPERATORS[node.operatorToken.getText(tree)] ?? []) replace(node.operatorToken, text)
-    } else if (ts.isPrefixUnaryExpression(node) || ts.isPostfixUnaryExpression(node)) {
-      const { start, end, operand } = { start: node.getStart(tree), end: node.end, operand: node.operand }
+    if (ts.isBinaryExpression(node)) visitBinary(node)
+    else if (ts.isPrefixUnaryExpression(node) || ts.isPostfixUnaryExpression(node)) {
       const operator = ts.tokenToString(node.operator)
-      if (operator === '!') replace(node, operand.getText(tree))
-      for (const text of operator === '!' ? [] : (OPERATORS[operator] ?? [])) {
-        const at = ts.isPrefixUnaryExpression(node) ? start : end - operator.length
-        replace(node, text, at, at + operator.length)
-      }
-    } else if (ts.isNumericLiteral(node)) replace(node, `(${node.getText(tree)} + 1)`)
-    else if (node.kind === ts.SyntaxKind.TrueKeyword) replace(node, 'false')
-    else if (node.kind === ts.SyntaxKind.FalseKeyword) replace(node, 'true')
-    else if (ts.isIfStatement(node)) force(node.expression)
-    else if (ts.isConditionalExpression(node)) force(node.condition)
-    else if (ts.isWhileStatement(node)) replace(node.expression, 'false')
-    else if (ts.isExpressionStatement(node) && !/^super\b/.test(node.getText(tree))) replace(node, ';')
-    else if (ts.isReturnStatement(node) && node.expression) replace(node.expression, 'undefined')
-    else if (node.questionDotToken)
-      replace(node.questionDotToken, ts.isPropertyAccessExpression(node) ? '.' : '')
+      if (operator === '!' && !forced.has(node)) force(node, 'true', 'false')
+      else if (ASSIGNMENTS[operator])
+        add(node, 'code', node.getText().replace(operator, ASSIGNMENTS[operator]))
+    } else if (ts.isNumericLiteral(node) && node.parent.name !== node)
+      add(node, 'value', `${node.getText()} + 1`)
+    else if (node.kind === ts.SyntaxKind.TrueKeyword) add(node, 'value', 'false')
+    else if (node.kind === ts.SyntaxKind.FalseKeyword) add(node, 'value', 'true')
+    else if (ts.isIfStatement(node)) force(node.expression, 'true', 'false')
+    else if (ts.isConditionalExpression(node)) force(node.condition, 'true', 'false')
+    else if (ts.isWhileStatement(node)) force(node.expression, 'false')
+    else if (ts.isExpressionStatement(node) && !/^super\(/.test(node.getText()))
+      add(node.expression, 'code', 'undefined')
+    else if (ts.isReturnStatement(node) && node.expression) add(node.expression, 'code', 'undefined')
+    else if (ts.isArrowFunction(node) && !ts.isBlock(node.body)) add(node.body, 'code', 'undefined')
     ts.forEachChild(node, visit)
   }
   visit(tree)
-  // `a?.[0]` and `a?.()` lose the question mark alone, and a return of nothing is no change.
-  return mutants.filter(({ start, end, text }) => source.slice(start, end) !== text)
+  return [...mutants.values()]
 }
 
-/** The innermost statement or arrow function body around a node. Undefined outside of functions, where every test counts. */
-function probeOf(node) {
-  for (let at = node; at.parent; at = at.parent) {
-    const range = { start: at.getStart(), end: at.end }
-    if (ts.isClassElement(at) || ts.isSourceFile(at.parent)) return undefined
-    if (ts.isArrowFunction(at.parent) && at.parent.body === at)
-      return { ...range, open: '(', separator: ',', close: ')' }
-    // Braces would change the scope of a declaration.
-    if (ts.isVariableStatement(at)) return { ...range, open: '', separator: ';', close: '' }
-    if (ts.isStatement(at)) return { ...range, open: '{', separator: ';', close: '}' }
-  }
-}
+const operatorOf = (node) => node.operatorToken?.getText()
+const runsLater = (node) => ts.isFunctionLike(node) || ts.isPropertyDeclaration(node)
 
-export const probeName = ({ file, probe }) => probe && `${file}:${probe.start}:${probe.end}`
-
-/** The source of a file, with a call of `reachProbe` at the probe of each of its mutants. */
-export function withProbes(code, mutants) {
-  const probes = new Map(
-    mutants.filter(({ probe }) => probe).map((mutant) => [probeName(mutant), mutant.probe]),
+/** The source with a switch for each of these changes, which have an `id`. `switches.mjs` has the functions that it calls. */
+export function withSwitches(source, mutants) {
+  // An outer expression comes first, and at the same range a change of code, which decides whether the others are evaluated.
+  const order = ['code', 'value', 'operator']
+  const rest = mutants.toSorted(
+    (a, b) => a.start - b.start || b.end - a.end || order.indexOf(a.kind) - order.indexOf(b.kind),
   )
-  const insertions = [...probes].flatMap(([name, { start, end, open, separator, close }]) => [
-    // At one position, an outer probe opens first and closes last.
-    { at: start, order: code.length - end, text: `${open}reachProbe('${name}')${separator}` },
-    { at: end, order: -1 - start, text: close },
-  ])
-  return insertions
-    .sort((a, b) => b.at - a.at || b.order - a.order)
-    .reduce(
-      (text, insertion) => text.slice(0, insertion.at) + insertion.text + text.slice(insertion.at),
-      code,
-    )
+
+  function textOf(from, to) {
+    let text = ''
+    while (rest[0] && rest[0].end <= to) {
+      const mutant = rest.shift()
+      text += source.slice(from, mutant.start) + switchOf(mutant)
+      from = mutant.end
+    }
+    return text + source.slice(from, to)
+  }
+
+  function switchOf({ id, kind, start, end, text, tokenRange, operators }) {
+    if (kind === 'code') return `mutants.pass(mutants.isOn(${id}) ? (${text}) : (${textOf(start, end)}))`
+    if (kind === 'value') return `mutants.choose(${id}, (${textOf(start, end)}), ${text})`
+    const operands = `${textOf(start, tokenRange[0])}, ${textOf(tokenRange[1], end)}`
+    return `mutants.apply(${id}, ${operands}, ${operators.map((operator) => `(a, b) => a ${operator} b`)})`
+  }
+  return textOf(0, source.length)
 }
 
 /** Where a change is, and its line with the change in braces. */
 export function describe({ file, line, start, end, text }) {
   const source = readFileSync(join(ROOT, file), 'utf8')
-  const before = source.slice(0, start)
-  const column = start - before.lastIndexOf('\n')
-  const lineStart = before.lastIndexOf('\n') + 1
-  const lineEnd = source.indexOf('\n', end)
-  const old = source.slice(start, end).replace(/\s+/g, ' ')
-  const shown = `${source.slice(lineStart, start)}{ ${old} → ${text} }${source.slice(end, lineEnd)}`
-  return `${file}:${line}:${column}  ${shown.trim()}`
+  const lineStart = source.lastIndexOf('\n', start) + 1
+  const change = `{ ${source.slice(start, end)} → ${text} }`
+  const shown = source.slice(lineStart, start) + change + source.slice(end, source.indexOf('\n', end))
+  return `${file}:${line}  ${shown.replace(/\s+/g, ' ').trim()}`
 }

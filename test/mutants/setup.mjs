@@ -1,22 +1,12 @@
-import { afterEach, inject, vi } from 'vitest'
+import fc from 'fast-check'
 
-// Files share a worker, but those that fake the clock must not inherit the state of a module, such as a running timer.
-vi.resetModules()
-vi.setConfig({ testTimeout: inject('testTimeout') })
-
-const reached = new Set()
-globalThis.reachProbe = (name) => reached.add(name)
-
-// What `beforeAll` reaches counts for the test after it.
-afterEach(({ task }) => {
-  task.meta.probes = [...reached]
-  reached.clear()
-})
+// Shrinking would outlast the test.
+fc.configureGlobal({ endOnFailure: true })
 
 // A change may make a client ignore its test's `fetch`, and request the made-up URL for real.
-globalThis.realFetch ??= fetch
+const realFetch = fetch
 globalThis.fetch = async (input, init) => {
   const { hostname, port } = new URL(input.url ?? input)
   if (hostname !== '127.0.0.1' || port === '') throw new TypeError('not a server of the tests')
-  return globalThis.realFetch(input, init)
+  return realFetch(input, init)
 }
