@@ -48,7 +48,14 @@ const TESTS = {
   client: ['test/extensions/state/', 'test/integrations/fetch/'],
   core: [...BUS_TESTS, 'test/wire/', 'test/backends/log/', 'test/server/web/', 'test/backends/sqlite/'],
   extensions: [...BUS_TESTS, 'test/server/web/snapshot'],
-  integrations: SHARED_TESTS,
+  'integrations/acp': SHARED_TESTS,
+  'integrations/fetch': [
+    ...SHARED_TESTS,
+    'test/client/',
+    'test/server/cache',
+    'test/server/node/handler-fid',
+  ],
+  'integrations/mcp': SHARED_TESTS,
   protocol: [...HTTP_TESTS, 'test/core/', 'test/wire/'],
   server: [...HTTP_TESTS, ...SHARED_TESTS, 'test/extensions/state/', 'test/integrations/fetch/'],
   testing: ['test/util/'],
@@ -58,8 +65,7 @@ const TESTS = {
 
 function testsFor(file) {
   const folder = Object.keys(TESTS).find((name) => file.startsWith(`src/${name}/`)) ?? ''
-  const own = folder === 'integrations' ? file.split('/').slice(1, 3).join('/') : folder
-  return [`test/${own}/`, ...(TESTS[folder] ?? [])]
+  return [`test/${folder}/`, ...(TESTS[folder] ?? [])]
 }
 
 /** A generator of random numbers that the seed determines (mulberry32). */
