@@ -1,5 +1,5 @@
 import { getEventListeners } from 'node:events'
-import { expect, test, vi } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { type ResumingFetchOptions, resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
 import { scripted } from '../../support/fetch/answers.ts'
 import { serveFetch } from '../../support/fetch/server.ts'
@@ -157,4 +157,41 @@ test('an empty Idempotency-Key is replaced, so a stop does not reach the handler
   await send.stop()
   expect(calls.map(({ request }) => request.signal.aborted)).toEqual([true])
   await expect(response.text()).rejects.toMatchObject({ code: 'run_stopped' })
+})
+
+test.each([
+  ['a Request with a body', () => new Request(URL, POST)],
+  ['a Request without one', () => new Request(URL, { headers: { 'idempotency-key': 'k' } })],
+  ['a URL object', () => new globalThis.URL(URL), { method: 'POST' }],
+])('a call with %s resumes', async (_, inputOf, init?: RequestInit) => {
+  const fates = [{ cutAt: 2 }]
+  const route = resumable(() => new Response('text'))
+  const { fetch } = fetchWire(route, () => fates.shift() ?? {})
+  expect(await (await resumingFetch({ fetch, giveUpMs: 0 })(inputOf(), init)).text()).toBe('text')
+})
+
+test('a PUT is passed through, and is not retried', async () => {
+  const fetch = vi.fn().mockRejectedValueOnce(new TypeError('reset')).mockResolvedValue(Response.error())
+  await expect(resumingFetch({ fetch, assumeResumable: true })(URL, { method: 'PUT' })).rejects.toThrow()
+})
+
+test('garbage collection breaks neither the abort of a foreign body nor stop() after a dropped response', async () => {
+  // A finalizer may run at any later time.
+  const register = vi.spyOn(FinalizationRegistry.prototype, 'register').mockReturnValue()
+  onTestFinished(() => register.mockRestore())
+  const client = resumingFetch({
+    async fetch(url, init) {
+      const { readable, writable } = new TransformStream()
+      init?.signal?.addEventListener('abort', () => void writable.abort(new Error('aborted')))
+      return new Response(readable, { headers: url === URL ? {} : { 'resumable-run': 'run1' } })
+    },
+  })
+  const abort = new AbortController()
+  const { body } = await client(URL, { signal: abort.signal })
+  await client(`${URL}run`).then(() => {})
+  register.mockClear()
+  await collect()
+  abort.abort()
+  await expect(body?.getReader().read()).rejects.toThrow('aborted')
+  await client.stop()
 })
