@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { AsyncBus } from '../../support/session/async-bus.ts'
 import { flushed, Scene } from '../../support/session/session.ts'
+import { FakeTransport } from '../../support/session/transport.ts'
 
 /** A session whose bus lets the test say when a `publish` resolves. */
 function asyncScene() {
@@ -59,6 +60,42 @@ describe('on an asynchronous bus', () => {
     await flushed()
     expect(scene.session.state).toBe('attached')
     expect((await scene.attach({ lastEventId: 0 })).shown).toEqual(['replay_complete', 'R'])
+  })
+
+  it.each([
+    ['its own fence confirms a reply, though no transport got that fence', false, []],
+    ['a fence of an earlier epoch confirms nothing', true, ['R']],
+  ])('%s', async (_, isRecreated, resent) => {
+    const { bus, scene } = asyncScene()
+    await scene.reply('R')
+    await scene.drop(await scene.attach())
+    bus.resolve()
+    await flushed()
+    if (isRecreated) bus.recreate()
+    bus.inner.publish({ type: 'tick' })
+    expect((await scene.attach({ lastEventId: bus.lastEventId })).shown.slice(1)).toEqual(resent)
+  })
+
+  it('a reply does not overtake the events of an epoch that its subscription has not reached', async () => {
+    const { bus, scene } = asyncScene()
+    const first = await scene.attach()
+    bus.recreate()
+    bus.inner.publish({ type: 'tick' })
+    await scene.reply('R')
+    expect([first.shown, (await scene.attach()).shown]).toEqual([[], ['state_resync_required', 1, 'R']])
+  })
+
+  it('a frame that arrives during the call of `receive` is sent', async () => {
+    const { bus, scene } = asyncScene()
+    const subscribe = bus.subscribe.bind(bus)
+    bus.subscribe = (options) => {
+      const subscription = subscribe(options)
+      const tryNext = subscription.tryNext.bind(subscription)
+      subscription.tryNext = () => tryNext() ?? void (bus.lastEventId || bus.inner.publish({ type: 'tick' }))
+      return subscription
+    }
+    const withoutCursor = Object.assign(new FakeTransport(), { cursor: undefined })
+    expect((await scene.attach({}, withoutCursor)).shown).toEqual([1])
   })
 
   it('a subscription that fails closes the transport, and the session stays', async () => {

@@ -139,6 +139,19 @@ describe('attaching without a cursor after a connection that may be late to noti
     expect((await scene.attach()).shown).toEqual([3, 'R3', 5, 'R5', 7])
   })
 
+  it.each([
+    ['a lone reply', 1, (scene: Scene) => scene.reply('R')],
+    ['every event of a steady stream', 300, (scene: Scene) => scene.bus.publish({ type: 'tick' })],
+  ])('gets %s within `noticeMs` again', async (_, count, send) => {
+    fakeTime()
+    const scene = new Scene()
+    const page = await scene.attach(undefined, new FakeTransport({ noticeMs: 100 }))
+    for (let n = 0; n < count; n++) await pass(n ? 1 : 100).then(() => Promise.all([send(scene), flushed()]))
+    await scene.drop(page)
+    const [next] = await Promise.all([scene.attach(), pass(0)])
+    expect(next.shown).toEqual(page.shown.slice(-100))
+  })
+
   it('gets what another such client did not take', async () => {
     const scene = await reloaded()
     await scene.drop(await scene.attach(undefined, new FakeTransport({ held: true })))
@@ -310,6 +323,7 @@ describe('taking over', () => {
       while (transports.length < count) transports.push(await scene.attach({ lastEventId: 0 }))
       return transports.slice(0, -1).flatMap(({ closes }) => closes)
     }
+    await pass(60_000)
     expect(await closesOf(5)).toEqual([undefined, undefined, 'session_taken_over', 'session_taken_over'])
     await pass(10_001)
     expect(await closesOf(2)).toEqual([undefined])

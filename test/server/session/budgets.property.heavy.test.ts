@@ -36,8 +36,8 @@ class Ledger {
     this.#sessions.set(session, own)
     while (own.length >= maxReplies || sum(own) + size > maxReplyBytes) if (!spare(own)) return false
     const fits = () => sum([...this.#sessions.values()].flat()) + size <= shared
+    if (sum([...this.#sessions.values()].flat().filter(({ taken }) => !taken)) + size > shared) return false
     for (const one of [own, ...this.#sessions.values()]) while (!fits() && spare(one));
-    if (!fits()) return false
     own.push({ size, taken: false })
     return true
   }
@@ -126,6 +126,13 @@ it(
           await idle()
           if (transports.has(step.id)) for (const kept of ledger.of(step.id)) kept.taken = true
           expect(sessions.size).toBe(open.size)
+        }
+        for (const [id, session] of open) {
+          const transport = new FakeTransport()
+          session.attach(transport, { lastEventId: 0 })
+          await new Promise(setImmediate)
+          const sizes = transport.shown.slice(1).map((reply) => JSON.stringify(reply).length)
+          expect(sizes).toEqual(ledger.of(id).map(({ size }) => size))
         }
         sessions.closeAll()
         const whole = sessions.create({

@@ -1,6 +1,7 @@
 import { describe, expect, it, vi } from 'vitest'
 import type { Frame } from '../../../src/index.ts'
 import { pass } from '../../support/clock.ts'
+import { AsyncBus } from '../../support/session/async-bus.ts'
 import { fakeTime, flushed, Scene } from '../../support/session/session.ts'
 import { FakeTransport } from '../../support/session/transport.ts'
 
@@ -217,9 +218,9 @@ describe('translating', () => {
         return frame
       },
     })
-    const transport = await scene.attach()
+    const send = vi.spyOn(await scene.attach(), 'send')
     await scene.publish(2)
-    expect(transport.shown).toEqual([])
+    expect(send).not.toHaveBeenCalled()
   })
 })
 
@@ -233,6 +234,15 @@ describe('a send that fails', () => {
     expect(scene.session.state).toBe('detached')
     expect(transport.closes).toEqual([undefined])
     expect((await scene.attach()).shown).toEqual([1, 2])
+  })
+
+  it('for a control frame that JSON cannot carry skips that frame', async () => {
+    const scene = new Scene({ translate: ({ id }) => id ?? 1n })
+    const sent: string[] = []
+    const send = (message: unknown) => void sent.push(JSON.stringify(message))
+    await scene.attach({ lastEventId: 0 }, Object.assign(new FakeTransport(), { send }))
+    await scene.reply('R')
+    expect([sent, scene.reports]).toEqual([['"R"'], []])
   })
 
   it('by throwing is the same', async () => {
@@ -272,4 +282,23 @@ describe('a send that fails', () => {
     expect(transport.shown.at(-1)).toBe(3)
     expect(scene.reports).toEqual([{ type: 'event_not_serialisable', id: 2, eventType: 'big' }])
   })
+})
+
+it.each([
+  ['failSubscriptions', false],
+  ['failSubscriptions', true],
+  ['endSubscriptions', false],
+] as const)('a lost subscription is not taken for a drained bus (%s, ended: %s)', async (lose, ended) => {
+  fakeTime()
+  const bus = Object.defineProperty(new AsyncBus(), 'ended', { value: ended })
+  const scene = new Scene({ bus })
+  await scene.attach()
+  bus[lose]()
+  await pass(10_000)
+  expect(scene.hooks).toEqual(['detach', 'expire', 'close expired'])
+})
+
+it('a client of another epoch gets a new cursor, even if the ID is the same', async () => {
+  const { taken } = await new Scene().attach({ lastEventId: 0, epoch: 'other' })
+  expect(taken).toEqual(['state_resync_required', 'replay_complete', 'cursor 0'])
 })

@@ -175,6 +175,7 @@ describe('closing', () => {
     scene.session.close()
     const transport = new FakeTransport()
     expect(scene.session.attach(transport)).toBe(false)
+    scene.session.detach(transport)
     expect(transport.closes).toEqual(['gone'])
     expect(scene.session.reply('R')).toBe(false)
     const { signal } = scene.session
@@ -212,7 +213,9 @@ describe('cancelling', () => {
     const scene = new Scene()
     await scene.drop(await scene.attach())
     await scene.attach()
+    const { signal } = scene.session
     scene.session.cancel()
+    expect(signal.reason).toMatchObject({ name: 'AbortError', code: 'cancelled' })
     expect(scene.hooks).toEqual(['detach', 'reclaim', 'cancel'])
   })
 

@@ -2,6 +2,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
 import { SessionRegistry, type SessionRegistryOptions } from '../../../src/server/session/index.ts'
 import { nested, suggestionsOf } from '../../support/session/input.ts'
+import { flushed } from '../../support/session/session.ts'
 import { until } from '../../support/until.ts'
 
 function sessions(options: SessionRegistryOptions = {}) {
@@ -49,6 +50,26 @@ it('with closeLargest, a full budget closes the session with the most unsent rep
   expect(largest.state).not.toBe('closed')
   expect(next.reply('x'.repeat(20))).toBe(true)
   expect([small, largest].map(({ state }) => state === 'closed')).toEqual([false, true])
+})
+
+it.each([
+  ['fits', 8, {}, []],
+  ['exceeds its own `maxReplies`', 20, { maxReplies: 1 }, ['own']],
+  ['exceeds its own `maxReplyBytes`', 20, { maxReplyBytes: 21 }, ['own']],
+  ['just fits its own limits', 20, { maxReplies: 2, maxReplyBytes: 22 }, ['largest']],
+  ['replaces a sent reply', 20, { maxReplies: 1 }, ['largest']],
+  ['is for a closed session', 20, {}, ['own']],
+])('closeLargest closes no session in vain for a reply that %s', async (name, size, limits, closed) => {
+  const create = sessions({ maxReplyBytes: 100, closeLargest: true })
+  const all = { largest: create(), small: create(), own: create({ limits }) }
+  all.own.reply('')
+  all.largest.reply('x'.repeat(78))
+  all.small.reply('x'.repeat(8))
+  if (name.includes('sent')) all.own.attach(transport())
+  if (name.includes('closed')) all.own.close()
+  await flushed()
+  all.own.reply('x'.repeat(size - 2))
+  expect(Object.entries(all).flatMap(([key, { state }]) => (state === 'closed' ? key : []))).toEqual(closed)
 })
 
 it('warns of misspelled options', () => {

@@ -34,6 +34,13 @@ describe('a registry', () => {
     expect(registry.get('a')).toBe(second)
   })
 
+  it('is not affected by another session that is made from the same options', () => {
+    const [registry, shared] = [new SessionRegistry(), options('a')]
+    const session = registry.create(shared)
+    new ResumableSession(shared).close()
+    expect(registry.get('a')).toBe(session)
+  })
+
   it('refuses one too many', () => {
     const registry = new SessionRegistry({ maxSessions: 1 })
     const session = registry.create(options('a'))

@@ -185,6 +185,15 @@ describe('a reply', () => {
     expect(scene.bus.lastEventId).toBe(1)
   })
 
+  it('is not skipped when it evicts the reply that is being resent', async () => {
+    const scene = new Scene({ limits: { maxReplies: 1 } })
+    await scene.attach()
+    await scene.reply('R1')
+    const second = new FakeTransport()
+    second.onTake = (message) => message === 'R1' && scene.session.reply('R2')
+    expect((await scene.attach({ lastEventId: 0 }, second)).shown).toEqual(['replay_complete', 'R1', 'R2'])
+  })
+
   it('that JSON cannot carry is refused at the door', () => {
     const { session } = new Scene()
     expect(() => session.reply({ n: 1n })).toThrow(
@@ -332,6 +341,7 @@ describe('a fence', () => {
     await scene.reply('R')
     await scene.publish(3)
     await scene.drop(first)
+    expect((await scene.attach({ lastEventId: 1 })).shown).not.toContain('R')
     expect((await scene.attach({ lastEventId: 3 })).shown).toEqual([4, 'replay_complete'])
   })
 
@@ -342,7 +352,9 @@ describe('a fence', () => {
     const first = await scene.attach()
     await scene.reply('R')
     bus.inner.publish({ type: FENCE, data: null })
-    bus.inner.publish({ type: FENCE, data: { by: 'somebody', sending: 1 } })
+    const other = new Scene({ bus: bus.inner })
+    await other.attach()
+    await other.reply('of the other')
     await flushed()
     expect(first.taken).toEqual(['cursor 0', 'R', 'cursor 1', 'cursor 2'])
     expect((await scene.attach({ lastEventId: 2 })).shown).toEqual(['replay_complete', 'R'])

@@ -54,7 +54,20 @@ describe('a turn of the event loop', () => {
     const loop = new LoopShare(() => {})
     const room = {}
     const allowed = Array.from({ length: 1000 }, () => loop.mayWrite({ lastTurn: -1, onTurn() {} }, room))
-    expect(allowed.includes(false)).toBe(isAwaited)
+    expect(allowed.every(Boolean)).toBe(!isAwaited)
+  })
+
+  it.each([129, 257, 1000])('comes once for each of %i writers in every burst, and then no more', (count) => {
+    const turns = new Set<() => void>()
+    const loop = new LoopShare((callback) => turns.add(callback))
+    const [room, served] = [{}, [] as number[]]
+    const writers = Array.from({ length: count }, (_, n) => ({ lastTurn: -1, onTurn: () => served.push(n) }))
+    for (let burst = 0; burst < 3; burst++) {
+      for (const writer of writers) if (loop.mayWrite(writer, room)) writer.onTurn()
+      expect(served).toHaveLength(128)
+      for (let n = 0; n < 20; n++) for (const turn of [...turns]) if (turns.delete(turn)) turn()
+      expect([served.splice(0), turns.size]).toEqual([[...writers.keys()], 0])
+    }
   })
 
   it('is not asked for while nobody waits', () => {

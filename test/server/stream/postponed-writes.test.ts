@@ -32,6 +32,12 @@ it.each(['c', 'cd'])('postponed chunks precede one that is too large to wait (%s
   expect(written).toEqual(['a', 'b', ...letters])
 })
 
+it('a sink that becomes ready during its own write is not waited for', () => {
+  const { writes } = open((writes) => Boolean(writes.onSinkReady()))
+  writes.send(Buffer.from('a'))
+  expect(writes.hasRoom).toBe(true)
+})
+
 describe('the slices of a large chunk', () => {
   it('wait for a slow client one by one, ahead of later chunks', () => {
     const { writes, written } = open(() => false)
