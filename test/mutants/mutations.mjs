@@ -45,7 +45,11 @@ export function mutantsOf(file) {
   function visitBinary(node) {
     const { left, right, operatorToken } = node
     const operator = operatorOf(node)
-    if (NEUTRAL[operator]) for (const operand of [left, right]) force(operand, NEUTRAL[operator])
+    // Outside a condition, the right side of `&&` is a result, for which any truthy value is not as good as another.
+    if (operator === '&&' && !forced.has(node) && !operatorOf(right) && !ts.isPrefixUnaryExpression(right)) {
+      force(left, 'true')
+      add(right, 'code', 'true')
+    } else if (NEUTRAL[operator]) for (const operand of [left, right]) force(operand, NEUTRAL[operator])
     else if (OPERATORS[operator]) {
       const tokenRange = [operatorToken.getStart(), operatorToken.end]
       const operators = [operator, OPERATORS[operator]]

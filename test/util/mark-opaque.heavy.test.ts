@@ -6,7 +6,7 @@ import { connectBus, connectChannels, connectSse, createResyncGate } from '../..
 import { AwaitService, bridgePort, startRouter } from '../../src/extensions/router/index.ts'
 import { createProjection, createStore } from '../../src/extensions/state/index.ts'
 import { BoundedAsyncQueue, BusRegistry, EventBus } from '../../src/index.ts'
-import { ResumableSession, SessionRegistry } from '../../src/server/session/index.ts'
+import { ResumableSession, SessionRegistry, wsTransport } from '../../src/server/session/index.ts'
 import { TestDatabase } from '../support/sqlite/database.ts'
 
 const URL = 'http://localhost/events'
@@ -30,6 +30,10 @@ it.each<[string, (bus: EventBus) => object]>([
   ['bridge', (bus) => bridgePort(bus, new MessageChannel().port1)],
   ['session', (bus) => new ResumableSession({ bus, id: 'a' })],
   ['session registry', () => new SessionRegistry()],
+  [
+    'WebSocket transport',
+    () => wsTransport({ readyState: 1, bufferedAmount: 0, send() {}, close() {}, addEventListener() {} }),
+  ],
 ])("Vue's ref holds a %s without a Proxy, and Pinia's patch replaces it", (_, create) => {
   const bus = new EventBus()
   const [first, second] = [create(bus), create(bus)]
