@@ -31,3 +31,8 @@ it('a list of channels that exceeds its limit is refused, and not read to its en
   expect([response.status, await response.json()]).toMatchObject([413, { code: 'request_too_large' }])
   expect(cancel).toHaveBeenCalledOnce()
 })
+
+it.each(['[[["a"]]]', '[["a","",false,"soon"]]'])('the list %s is refused', async (body) => {
+  const { status, headers } = await channelsResponse(() => false, post(new Response(body).body))
+  expect([status, headers.get('content-type')]).toEqual([400, 'application/json'])
+})

@@ -36,7 +36,7 @@ async function afterFirstClient(options: BusOptions = {}, padding = 'x'.repeat(8
   }
   publishNotes(bus, 1)
   await join()
-  return { bus, join }
+  return { bus, join, snapshot }
 }
 
 describe('a client that joins a projection', () => {
@@ -85,6 +85,13 @@ describe('a client that joins a projection', () => {
     const { text, ...got } = await join()
     expect(got).toEqual({ count: 2, ids: [2] })
     expect(text).not.toContain('state_resync_required')
+  })
+
+  it('gets the current state if the projection has loaded it again', async () => {
+    const { bus, join, snapshot } = await afterFirstClient()
+    publishNotes(bus, 1)
+    vi.spyOn(snapshot, 'ready', 'get').mockReturnValue(Promise.resolve())
+    expect((await join()).count).toBe(2)
   })
 
   it('gets the current state if that is small', async () => {
