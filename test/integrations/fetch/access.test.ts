@@ -125,6 +125,12 @@ describe('a key', () => {
     },
   )
 
+  test.each(['host', 'x-forwarded-host'])('names another run with another %s', async (name) => {
+    const route = resumable(counting())
+    await route(keyed({ [name]: 'one' }))
+    expect(await outcome(route(keyed({ [name]: 'other' })))).toBe('200 run 2')
+  })
+
   test('is refused with another body', async () => {
     const route = resumable(counting())
     await route(keyed(command('start'), '10'))

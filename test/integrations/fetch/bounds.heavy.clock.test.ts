@@ -2,8 +2,9 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
 import { type ResumableOptions, resumable, resumingFetch } from '../../../src/integrations/fetch/index.ts'
 import { scripted, textReader } from '../../support/fetch/answers.ts'
-import { keyed } from '../../support/fetch/requests.ts'
-import { fetchWire } from '../../support/fetch/wire.ts'
+import { command, keyed, outcome } from '../../support/fetch/requests.ts'
+import { fetchWire, streamOf } from '../../support/fetch/wire.ts'
+import { expectNoLeftovers } from '../../support/leftovers.ts'
 
 const URL = 'http://host/answer'
 
@@ -83,6 +84,19 @@ describe('maxBytes', () => {
     expect(await response.text()).toHaveLength(300_000)
   })
 
+  test('counts from where the last reader left, and half of it is retained before that', async () => {
+    const { taken, ask } = pieces(3000, { maxBytes: 100_000 })
+    const reader = textReader(await ask())
+    let offset = 0
+    while (offset < 120_000) offset += (await reader.next())?.length ?? NaN
+    const ahead = textReader(await ask('k', { range: `bytes=${offset}-` }))
+    await ahead.next()
+    for (const leaving of [ahead, reader]) await leaving.cancel()
+    await quiet()
+    expect(taken).toEqual([offset / 100 + 1000])
+    expect((await ask('k', { range: `bytes=${offset - 50_000}-` })).status).toBe(206)
+  })
+
   test('leaves behind what every reader has taken', async () => {
     const { ask } = pieces(50, { maxBytes: 1000 })
     await (await ask()).text()
@@ -106,6 +120,13 @@ test('answers whose sources are always ready leave the event loop its turns, how
   expect(most).toBeLessThan(2000)
 })
 
+test('every answer that waits for a turn gets one, and the event loop then rests', async () => {
+  const { taken, ask } = pieces(150, {})
+  await Promise.all([...'abcdef'].map((key) => ask(key)))
+  await expect.poll(() => taken).toEqual(Array(6).fill(150))
+  await expect.poll(() => process.getActiveResourcesInfo()).not.toContain('Immediate')
+})
+
 describe('keepMs', () => {
   test('is how long a full answer waits for a reader, and is then stopped', async () => {
     const { signals, ask } = pieces(50, { maxBytes: 1000, keepMs: 5000 })
@@ -115,6 +136,24 @@ describe('keepMs', () => {
     expect(signals[0]?.aborted).toBe(false)
     await vi.advanceTimersByTimeAsync(1)
     expect(signals[0]?.aborted).toBe(true)
+  })
+
+  test('starts again when a reader takes bytes, but not when it only connects', async () => {
+    const { calls, handler } = scripted()
+    const route = resumable(handler, { maxBytes: 1000, keepMs: 5000 })
+    await route(keyed())
+    calls[0]?.write('x'.repeat(200_000))
+    for (const headers of [{}, { ...command('resume'), range: 'bytes=65536-' }]) {
+      await vi.advanceTimersByTimeAsync(4000)
+      const reader = textReader(await route(keyed(headers)))
+      await reader.next()
+      await reader.cancel()
+    }
+    await vi.advanceTimersByTimeAsync(999)
+    expect(calls[0]?.request.signal.aborted).toBe(false)
+    await vi.advanceTimersByTimeAsync(1)
+    expect(calls[0]?.request.signal.aborted).toBe(true)
+    await route.drain(Infinity)
   })
 
   test('ends a full answer also where its log is away at that moment', async () => {
@@ -141,8 +180,11 @@ describe('keepMs', () => {
     await (await ask()).text()
     await vi.advanceTimersByTimeAsync(4000)
     expect(await (await ask()).text()).toHaveLength(300)
+    await vi.advanceTimersByTimeAsync(4000)
+    expect(await (await ask()).text()).toHaveLength(300)
     await vi.advanceTimersByTimeAsync(5000)
     expect(await (await ask()).json()).toEqual({ code: 'bytes_gone' })
+    expect(await outcome(ask('k', command('resume')))).toBe('410 bytes_gone')
     expect(taken).toEqual([3])
   })
 })
@@ -186,8 +228,55 @@ describe('maxTotalBytes', () => {
     expect(taken).toEqual([400, 400, 400])
   })
 
-  test('counts 16 KiB for an answer under way that has no byte yet', async () => {
-    const wrapped = resumable(() => new Response(new ReadableStream()), { maxTotalBytes: 10 * 16_384 })
+  test.each(['handler', 'reader'])('wakes every waiting run when a %s lets go of memory', async (holder) => {
+    const { calls, handler } = scripted()
+    const route = resumable(handler, { maxTotalBytes: 300_000 })
+    const reader = textReader(await route(keyed({}, holder === 'handler' ? 'x'.repeat(150_000) : '')))
+    for (const key of 'abcde') await route(keyed({ 'idempotency-key': key }))
+    const [first, ...waiting] = calls
+    first?.write('x'.repeat(holder === 'handler' ? 60_000 : 400_000))
+    await reader.next()
+    if (holder === 'reader') await route(keyed(command('stop')))
+    for (const call of waiting) for (const text of 'xyz') call.write(text)
+    await quiet()
+    const pulls = waiting.map((call) => call.pulls)
+    await (holder === 'handler' ? route(keyed(command('stop'))) : reader.cancel())
+    await quiet()
+    expect(waiting.map((call, index) => call.pulls > (pulls[index] as number))).toEqual(Array(5).fill(true))
+  })
+
+  test.each([1e6, 10_000])('holds for one long response, with maxBytes: %i', async (maxBytes) => {
+    const { calls, handler } = scripted()
+    const route = resumable(handler, { maxTotalBytes: 200_000, maxBytes })
+    void (await route(keyed())).text()
+    for (let n = 0; n < 50; n++) calls[0]?.write('x'.repeat(10_000))
+    await quiet()
+    expect((await route(keyed({ range: 'bytes=0-' }))).status).toBe(410)
+    calls[0]?.end()
+    await quiet()
+    await route(keyed({ 'idempotency-key': 'next' }))
+    expect((await route(keyed({ range: 'bytes=499000-' }))).status).toBe(206)
+  })
+
+  test('evicts no response for a request that can never fit, and no stop for a response', async () => {
+    const { wrapped, ask } = pieces(1, { maxTotalBytes: 50_000 })
+    await ask('stopped', command('stop'))
+    for (const key of 'abcdefgh') await outcome(ask(key))
+    for (const key of 'stuvwxyz') await ask(key, command('resume'))
+    await outcome(wrapped(keyed({}, 'x'.repeat(50_000))))
+    expect([(await ask('h')).status, await outcome(ask('stopped'))]).toEqual([200, '410 run_stopped'])
+  })
+
+  test('is the only limit on the number of finished responses', async () => {
+    const { ask } = pieces(1, {})
+    for (let key = 0; key < 1100; key++) await outcome(ask(`${key}`))
+    expect((await ask('0')).status).toBe(200)
+  })
+
+  test('counts 16 KiB for an answer under way that has no byte yet, and nothing for earlier ones', async () => {
+    const respond = async (request: Request) => new Response((await request.text()) || new ReadableStream())
+    const wrapped = resumable(respond, { maxTotalBytes: 9.5 * 16_384 })
+    for (const key of 'abc') await outcome(wrapped(keyed({ 'idempotency-key': key }, 'x'.repeat(20_000))))
     let runs = 0
     for (let key = 0; key < 30; key++) {
       const headers = { 'idempotency-key': `${key}`, 'resumable-run': 'start 0123456789abcdef' }
@@ -244,3 +333,22 @@ test('a name is not forgotten because others are asked for that were never given
   for (let other = 0; other < 10_000; other++) await wrapped.replay(new Request(URL), `${other}`)
   expect((await wrapped.replay(keyed(), 'chat')).status).toBe(200)
 })
+
+test('a route keeps nothing of failed uploads, stops, paused runs and drains', async () => {
+  const respond = () => new Response(streamOf(['one', 'two', 'three']))
+  const limits = { maxBytes: 1, keepMs: 2000, maxDurationMs: 600_000 }
+  const shared = resumable(respond, { ...limits, open: () => new EventBus(), nameOf: () => 'chat' })
+  const local = resumable(respond, { ...limits, keepMs: 600_000, maxTotalBytes: 8192 })
+  async function act(round: number) {
+    const key = { 'idempotency-key': `${round}` }
+    await shared(keyed(key, new ReadableStream({ pull: (body) => body.error() }))).catch(() => {})
+    const reader = textReader(await shared(keyed({ ...key, ...command('start') })))
+    await reader.next()
+    // The reader stalls, and rejoins.
+    await vi.advanceTimersByTimeAsync(2500)
+    while (await reader.next());
+    await local(keyed({ ...key, ...command('stop') }))
+    await local.drain(600_000)
+  }
+  await expectNoLeftovers(act, { settle: () => vi.advanceTimersByTimeAsync(5000) })
+}, 60_000)

@@ -27,7 +27,7 @@ function pair(bounds: EventBusOptions) {
   onTestFinished(async () => {
     await Promise.all(Object.values(servers).map((server) => server.drain(0)))
   })
-  return { calls, ask, ...servers }
+  return { calls, logs, ask, ...servers }
 }
 
 /** Writes so many pieces, each of which is an event of the log while another server has a reader. */
@@ -41,7 +41,7 @@ async function writePieces(call: ReturnType<typeof scripted>['calls'][number] | 
 const textOf = (count: number) => Array.from({ length: count }, (_, piece) => `${piece} `).join('')
 
 test('an answer of more pieces than the log keeps is whole for a server that joins late', async () => {
-  const { calls, ask, one, other, reader } = pair({ ringSize: 4000 })
+  const { calls, logs, ask, one, other, reader } = pair({ ringSize: 4000 })
   await ask(one)
   const first = (await ask(reader)).text()
   await writePieces(calls[0], 4500)
@@ -52,6 +52,7 @@ test('an answer of more pieces than the log keeps is whole for a server that joi
   expect(await first).toBe(text)
   expect(await joined).toBe(text)
   expect(await resumed).toBe(text.slice(10_000))
+  expect(Math.max(...Array.from(logs.values(), (log) => log.lastEventId))).toBeLessThan(5000)
   expect(calls).toHaveLength(1)
 })
 
@@ -97,6 +98,7 @@ test('a log that has lost its beginning starts no second run', async () => {
   await writePieces(calls[0], 200)
   const late = await ask(other)
   expect([late.status, await late.json()]).toEqual([410, { code: 'bytes_gone' }])
+  expect(await (await ask(other, { range: 'bytes=1-' })).json()).toEqual({ code: 'bytes_gone' })
   calls[0]?.end()
   await text
   expect(calls).toHaveLength(1)

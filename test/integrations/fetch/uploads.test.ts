@@ -1,9 +1,9 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { resumable } from '../../../src/integrations/fetch/index.ts'
 import { scripted } from '../../support/fetch/answers.ts'
 import { command, keyed, outcome } from '../../support/fetch/requests.ts'
 import { streamOf } from '../../support/fetch/wire.ts'
-import { within } from '../../support/until.ts'
+import { until, within } from '../../support/until.ts'
 
 function* endless() {
   for (;;) yield 'x'.repeat(100)
@@ -38,4 +38,16 @@ test('the bodies of running requests count towards maxTotalBytes', async () => {
     isResumable.push(response.headers.has('resumable-run'))
   }
   expect(isResumable).toEqual([true, true, false, false])
+})
+
+test('uploads stay bounded after refusals, beside a larger finished one, and in tiny chunks', async () => {
+  const handler = vi.fn(() => new Promise<Response>(() => {}))
+  handler.mockResolvedValueOnce(new Response(new ReadableStream()))
+  const route = resumable(handler, { maxRequestBytes: 25_000, maxTotalBytes: 50_000 })
+  const post = (key: string, chunks: string[]) => route(keyed({ 'idempotency-key': key }, streamOf(chunks)))
+  await post('running', ['x'.repeat(20_000)])
+  for (const key of 'ab') void post(key, ['x'.repeat(25_000)])
+  await until(() => handler.mock.calls.length === 3)
+  for (const chunks of [['x'.repeat(20_000)], ['x'.repeat(20_000)], Array(1000).fill('x')])
+    expect(await within(outcome(post('c', chunks)), 'the refusal')).toBe('503 unavailable')
 })
