@@ -258,6 +258,23 @@ describe('maxTotalBytes', () => {
     expect((await route(keyed({ range: 'bytes=499000-' }))).status).toBe(206)
   })
 
+  test('lets a run go on when memory is free, although one before it is still at maxBytes', async () => {
+    const { calls, handler } = scripted()
+    const route = resumable(handler, { maxBytes: 1000, maxTotalBytes: 3 * 16_384 + 50_500 })
+    for (const key of ['full', 'waiting']) await route(keyed({ 'idempotency-key': key }))
+    await route(keyed({ 'idempotency-key': 'large' }, 'x'.repeat(50_000)))
+    const [full, waiting, large] = calls
+    full?.write('x'.repeat(1000))
+    await quiet()
+    waiting?.write('x')
+    waiting?.end()
+    await quiet()
+    large?.end()
+    await quiet()
+    await vi.advanceTimersByTimeAsync(300_000)
+    expect([full?.request.signal.aborted, waiting?.request.signal.aborted]).toEqual([true, false])
+  })
+
   test('evicts no response for a request that can never fit, and no stop for a response', async () => {
     const { wrapped, ask } = pieces(1, { maxTotalBytes: 50_000 })
     await ask('stopped', command('stop'))
