@@ -74,3 +74,21 @@ test("a name gives each caller's newest run in progress from its start, whatever
   calls[0]?.end()
   expect(await outcome(replayed)).toBe('200 first')
 })
+
+test('a late stop for a run that is gone does not cancel the next use of its key', async () => {
+  const respond = () => new Response('text')
+  const first = await resumable(respond)(keyed(command('start')))
+  const restarted = resumable(respond)
+  expect(await outcome(restarted(keyed(command('stop', MARK, first))))).toBe('404 run_unknown')
+  expect(await outcome(restarted(keyed(command('start'))))).toBe('200 text')
+})
+
+test('a body that is not bytes fails its run, and the handler sees no Resumable-Run to forward', async () => {
+  const handler = vi.fn(
+    (_: Request) => new Response(new ReadableStream({ pull: (body) => body.enqueue([1]) })),
+  )
+  const route = resumable(handler)
+  await (await route(keyed(command('start')))).text()
+  expect(await outcome(route(keyed(command('resume'))))).toBe('410 run_failed')
+  expect(handler.mock.lastCall?.[0].headers.has('resumable-run')).toBe(false)
+})
