@@ -1,5 +1,6 @@
 import { OutgoingMessage, type ServerResponse } from 'node:http'
 import { describe, expect, it } from 'vitest'
+import { resumable } from '../../../src/integrations/fetch/index.ts'
 import { serveSse, toNodeHandler } from '../../../src/server/node/index.ts'
 import { fakeExchange, listenerCounts } from '../../support/http/fakes.ts'
 import { spyOnWrites } from '../../support/http/server.ts'
@@ -262,4 +263,50 @@ it.each([
   expect(socket.destroyed).toBe(isCutOff)
   socket.open()
   await done
+})
+
+it.each([
+  ['an event stream is cut off', 'text/event-stream', {}, true],
+  ['another body waits', 'text/plain', {}, false],
+  ['a compressed body is cut off', 'text/plain', { flush() {} }, true],
+])('if a body fails and its client does not take the rest, %s', async (_, type, added, isCutOff) => {
+  const clock = fakeClock()
+  const { req, res, socket } = fakeExchange({ open: false })
+  const { readable, writable } = new TransformStream()
+  const handler = toNodeHandler(() => new Response(readable, { headers: { 'content-type': type } }))
+  const done = handler(req, Object.assign(res, added))
+  const writer = writable.getWriter()
+  await writer.write(': last\n\n')
+  await writer.abort(Object.assign(new Error('stopped'), { code: 'aborted' }))
+  await clock.pass(60_000)
+  await settle()
+  expect(socket.destroyed).toBe(isCutOff)
+  socket.open()
+  await done
+  expect(socket.received.comments).toEqual(isCutOff ? [] : ['last'])
+})
+
+it('an event stream of a fetch handler leaves no timer when it has ended', async () => {
+  const clock = fakeClock()
+  const { req, res } = fakeExchange()
+  await toNodeHandler(() => new Response('', { headers: { 'content-type': 'text/event-stream' } }))(req, res)
+  expect(clock.timers).toBe(0)
+})
+
+it('a resumable response waits for a slow client, and settles when that leaves', async () => {
+  const { req, res, socket } = fakeExchange({ method: 'POST', open: false })
+  req.rawHeaders = ['idempotency-key', 'k', 'cookie', 'ada']
+  const { readable, writable } = new TransformStream()
+  const done = toNodeHandler(resumable(() => new Response(readable)))(req, res)
+  const writer = writable.getWriter()
+  for (let n = 0; n < 4; n++) await writer.write(new Uint8Array(WRITE_LIMIT)).then(() => settle())
+  expect(res.writableLength).toBeLessThan(3 * WRITE_LIMIT)
+  socket.open()
+  await until(() => socket.taken > 4 * WRITE_LIMIT)
+  socket.shut()
+  await writer.write(new Uint8Array(WRITE_LIMIT))
+  await until(() => socket.holding > 0)
+  socket.destroy()
+  await within(done, 'the handler to settle')
+  await writer.close()
 })

@@ -1,10 +1,12 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { describe, expect, it } from 'vitest'
+import { connect } from 'node:http2'
+import { text } from 'node:stream/consumers'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import type { EventBus } from '../../../src/index.ts'
-import { serveSse, sseTransport } from '../../../src/server/node/index.ts'
+import { serveSse, sseTransport, toNodeHandler } from '../../../src/server/node/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
 import { heard, type RawClient } from '../../support/http/client.ts'
-import { fakeExchange, listenerCounts } from '../../support/http/fakes.ts'
+import { type FakeExchange, fakeExchange, listenerCounts } from '../../support/http/fakes.ts'
 import { handle } from '../../support/http/fetch-handler.ts'
 import { serve, type TestServer } from '../../support/http/server.ts'
 import {
@@ -182,7 +184,8 @@ describe('a request whose body nobody reads', () => {
     const bus = makeBus()
     const server = await start(bus)
     const client = await server.open(LARGE)
-    await until(() => client.transcript.text.length > 0)
+    const { req } = await server.exchange()
+    await until(() => req.readableEnded)
     expect(bus.subscriberCount).toBe(1)
     client.destroy()
     await until(() => bus.subscriberCount === 0, 'no subscriber', BEFORE_HEARTBEAT_MS)
@@ -198,6 +201,37 @@ describe('a request whose body nobody reads', () => {
     }, READS_BODY)
     await server.open(LARGE)
     await until(() => length === 200_000)
+  })
+
+  it('is whole for a handler that pauses it right after the stream began', async () => {
+    const server = await serve(() => {}, READS_BODY)
+    server.connect({ method: 'POST', body: 'whole' })
+    const { req, res } = await server.exchange()
+    await until(() => req.readableLength > 0)
+    const done = serveSse(makeBus(), req, res)
+    req.pause()
+    await settle()
+    expect(await text(req)).toBe('whole')
+    res.end()
+    await done
+  })
+
+  it('is kept over HTTP/2 while the stream lasts, and its end is no disconnect', async () => {
+    const bus = makeBus()
+    const server = await serveBus(bus, {}, { http2: true, ...READS_BODY })
+    const session = connect(server.url()).on('error', () => {})
+    onTestFinished(() => session.destroy())
+    session.request({ ':method': 'POST', 'content-length': 5 }).end('whole')
+    const { req } = await server.exchange()
+    await settle()
+    expect([await text(req), bus.subscriberCount]).toEqual(['whole', 1])
+  })
+
+  it('does not close if it has none, since applications take that for a disconnect', async () => {
+    const server = await serveBus(makeBus())
+    await server.open()
+    await settle()
+    expect((await server.exchange()).req.closed).toBe(false)
   })
 
   it('fails for a fetch handler that reads it later, instead of being cut', async () => {
@@ -269,4 +303,39 @@ describe('a stream that is over', () => {
       await until(() => bus.subscriberCount === 0)
     }
   })
+})
+
+it.each<[string, (exchange: FakeExchange) => unknown]>([
+  ['an error of the response', ({ res }) => res.emit('error', new Error('gone'))],
+  ['an error of the request', ({ req }) => req.emit('error', new Error('gone'))],
+  ['an aborted request', ({ req }) => req.emit('aborted')],
+  ['the close of an incomplete request', ({ req }) => Object.assign(req, { complete: false }).emit('close')],
+  ['the end of the socket', ({ socket }) => socket.emit('end')],
+])('%s is enough to abort a fetch handler and destroy its response', async (_, report) => {
+  const exchange = fakeExchange()
+  const done = toNodeHandler(() => new Response(new ReadableStream()))(exchange.req, exchange.res)
+  await until(() => exchange.res.headersSent)
+  report(exchange)
+  await within(done, 'the handler to settle')
+  expect(exchange.socket.destroyed).toBe(true)
+})
+
+it.each<[string, (exchange: FakeExchange) => unknown]>([
+  ['was ended', ({ res }) => res.end()],
+  ['was destroyed while it had no socket', ({ res }) => Object.assign(res, { socket: null }).destroy()],
+  ['lost its socket', ({ socket }) => socket.destroy()],
+])('a fetch handler is not called for a response that %s in the same tick', async (_, end) => {
+  const exchange = fakeExchange()
+  let calls = 0
+  end(exchange)
+  await toNodeHandler(() => Response.json(++calls))(exchange.req, exchange.res)
+  expect(calls).toBe(0)
+})
+
+it('a head that cannot be written leaves no subscriber', async () => {
+  const bus = makeBus()
+  const { req, res } = fakeExchange()
+  res.writeHead = () => expect.fail('refused')
+  await expect(serveSse(bus, req, res)).rejects.toThrow('refused')
+  expect(bus.subscriberCount).toBe(0)
 })

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { toNodeHandler } from '../../../src/server/node/index.ts'
 import { ended, heard } from '../../support/http/client.ts'
 import { encode, type FetchHandler, handle, textOf } from '../../support/http/fetch-handler.ts'
+import { serve } from '../../support/http/server.ts'
 import { http2Open } from '../../support/http/surfaces.ts'
 import { settle, until } from '../../support/until.ts'
 
@@ -22,7 +23,7 @@ describe('a fetch handler that fails', () => {
       'returns a response whose body was used',
       async () => {
         const response = new Response('x')
-        await response.text()
+        for await (const _ of response.body ?? []) break
         return response
       },
     ],
@@ -33,6 +34,11 @@ describe('a fetch handler that fails', () => {
     const { client, text } = await textOf(server)
     expect(client.status).toBe(500)
     expect(`${client.headText}${text}`).not.toContain('secret')
+  })
+
+  it('with a head that cannot be written does not keep the Content-Length of middleware', async () => {
+    const handler = toNodeHandler(() => Response.error())
+    await ended(await (await serve((req, res) => handler(req, res.setHeader('content-length', 9)))).open())
   })
 
   /** A server whose one body the test writes. */
@@ -69,6 +75,20 @@ describe('a fetch handler that fails', () => {
     source.error(new Error('body failed'))
     await until(() => client.closed)
     expect(client.ended).toBe(false)
+  })
+
+  it.each([
+    ['1.1', {}],
+    ['1.0', { encrypted: true }],
+    ['1.0', { remotePort: undefined }],
+  ] as const)('resets no other connection: HTTP/%s, socket %o', async (version, socket) => {
+    const { source, server } = await written()
+    const client = await server.open({ version })
+    const { req } = await server.exchange()
+    for (const [name, value] of Object.entries(socket)) Object.defineProperty(req.socket, name, { value })
+    source.error(new Error('body failed'))
+    await until(() => client.closed)
+    expect(client.error).toBeUndefined()
   })
 
   it('with a request that has no sensible URL does not take the server down', async () => {

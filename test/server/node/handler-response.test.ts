@@ -4,6 +4,7 @@ import { heard } from '../../support/http/client.ts'
 import { fakeExchange } from '../../support/http/fakes.ts'
 import { encode, handle, textOf } from '../../support/http/fetch-handler.ts'
 import { serve, spyOnWrites } from '../../support/http/server.ts'
+import { http2Open } from '../../support/http/surfaces.ts'
 import { hops, settle, until } from '../../support/until.ts'
 
 describe('the response of a fetch handler', () => {
@@ -16,6 +17,15 @@ describe('the response of a fetch handler', () => {
     expect(client.headers.get('x-a')).toBe('1')
     expect(client.headers.get('etag')).toBe('"e"')
     expect(text).toBe('hello')
+  })
+
+  it('keeps its status text and `Connection: close`, which HTTP/2 omits', async () => {
+    const init = { statusText: 'Fine', headers: { connection: 'close', upgrade: 'h2c' } }
+    const { headText, headers } = await (await handle(() => new Response('', init))).open()
+    expect(headText).toMatch(/^HTTP\/1.1 200 Fine/)
+    expect([headers.get('connection'), headers.get('vary')]).toEqual(['close', null])
+    const { port } = await handle(() => new Response('', init), { http2: true })
+    expect((await http2Open(port)).status).toBe(200)
   })
 
   it('keeps several cookies apart', async () => {

@@ -2,9 +2,10 @@ import { expect, it, vi } from 'vitest'
 import type { Frame } from '../../../src/index.ts'
 import { serveChannels, serveSse } from '../../../src/server/node/index.ts'
 import { formatSseFrame } from '../../../src/wire/sse/index.ts'
+import { heard, over } from '../../support/http/client.ts'
 import { fakeExchange } from '../../support/http/fakes.ts'
-import { makeBus, publishNotes } from '../../support/http/surfaces.ts'
-import { settle, until } from '../../support/until.ts'
+import { makeBus, publishNotes, serveBus } from '../../support/http/surfaces.ts'
+import { hops, settle, until } from '../../support/until.ts'
 
 it.each([
   ['end', 'follows', 'fast', ['first', 'queued', 'own']],
@@ -66,12 +67,13 @@ it.each(['write', 'end'] as const)(
     publishNotes(bus, 1)
     bus.end()
     await until(() => res.writableEnded)
-    expect(res[method](': late\n\n')).toBe(method === 'end' && res)
+    expect(res[method](': late\n\n') === (method === 'end' && res)).toBe(true)
     res[method](': late\n\n', 'utf8', callback)
     await settle()
     expect(callback.mock.calls).toMatchObject([[{ code: 'aborted' }]])
     expect(onError).not.toHaveBeenCalled()
-    socket.open()
+    res.destroy(new Error('too slow'))
+    expect(socket.destroyed).toBe(true)
   },
 )
 
@@ -106,4 +108,20 @@ it('res.end() follows the queued events of a response with channels', async () =
   await until(() => res.writableFinished)
   expect(socket.received.ids).toEqual([1, 2])
   socket.destroy()
+})
+
+it.each(['res.destroy()', 'bus.close()'])('%s follows the events of the same tick', async (how) => {
+  const bus = makeBus()
+  const server = await serveBus(bus, { closeTimeoutMs: 0 })
+  const client = await server.open()
+  await heard(client, ({ cursors }) => cursors.length > 0)
+  const { res } = await server.exchange()
+  for (const _ of [1, 2]) {
+    publishNotes(bus, 1)
+    await hops(20)
+  }
+  if (how === 'res.destroy()') res.destroy()
+  else bus.close()
+  await over(client)
+  expect(client.transcript.ids).toEqual([1, 2])
 })

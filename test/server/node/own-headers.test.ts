@@ -2,6 +2,7 @@ import { createServer } from 'node:http'
 import { expect, test } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
 import { serveChannels, serveSse, sseTransport } from '../../../src/server/node/index.ts'
+import { fakeExchange } from '../../support/http/fakes.ts'
 import { listen } from '../../support/http/write-rules.ts'
 
 test.each(['stream', 'channels', 'transport'])(
@@ -19,3 +20,11 @@ test.each(['stream', 'channels', 'transport'])(
     await body?.cancel()
   },
 )
+
+test('options whose filter is inherited are refused with that header, instead of losing the filter', async () => {
+  const { req, res } = fakeExchange()
+  const options = Object.assign(Object.create({ filter: () => false }), { headers: { connection: 'close' } })
+  const done = serveSse(new EventBus(), req, res.setHeader('connection', 'close'), options)
+  res.end()
+  await expect(done).rejects.toThrow(TypeError)
+})

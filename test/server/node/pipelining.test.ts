@@ -1,8 +1,9 @@
-import type { IncomingMessage, ServerResponse } from 'node:http'
-import { connect } from 'node:net'
+import { IncomingMessage, ServerResponse } from 'node:http'
+import { connect, Socket } from 'node:net'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { serveSse, sseTransport, toNodeHandler } from '../../../src/server/node/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
+import { fakeExchange } from '../../support/http/fakes.ts'
 import { serve } from '../../support/http/server.ts'
 import { type AnyBus, makeBus, publishNotes } from '../../support/http/surfaces.ts'
 import { settle, until } from '../../support/until.ts'
@@ -72,8 +73,8 @@ describe.each(handlers)(
         answer = () => res.end('first')
         return new Promise((resolve) => res.once('close', resolve))
       })
-      const client = pipeline(server.port, ['/slow', '/events'])
-      await until(() => server.exchanges.length === 2)
+      const client = pipeline(server.port, ['/slow', '/events', '/events'])
+      await until(() => server.exchanges.length === 3)
       await settle()
       expect(bus.subscriberCount).toBe(0)
       publishNotes(bus, 2)
@@ -82,6 +83,7 @@ describe.each(handlers)(
       publishNotes(bus, 1)
       await until(() => client.text.includes('id: e1:3'))
       expect(client.text).toMatch(/first.*id: e1:2\nevent: cursor/s)
+      expect(server.exchanges[1]?.res.listenerCount('socket')).toBe(0)
     })
   },
 )
@@ -89,7 +91,7 @@ describe.each(handlers)(
 it('closes a transport whose client leaves before its turn, also after a body parser', async () => {
   const server = await serve(
     afterBody(async (req, res) => {
-      if (req.url === '/events') await sseTransport(req, res).closed
+      if (req.url === '/events') await sseTransport(req, res, { heartbeatMs: 0, stallTimeoutMs: 0 }).closed
     }),
   )
   const { socket } = pipeline(server.port, ['/unanswered', '/events'])
@@ -106,4 +108,25 @@ it('keeps one transport open for each connection: the others would never get the
   const last = await server.exchange(2)
   await until(() => last.settled, 'the last transport to close')
   expect(server.exchanges.map(({ settled }) => settled)).toEqual([false, true, true])
+})
+
+it.each<[string, (res: ServerResponse) => ServerResponse]>([
+  ['a proxy', (res) => new Proxy(res, {})],
+  ['a mock without a socket', () => new ServerResponse(new IncomingMessage(new Socket()))],
+])('a response that is %s waits for no turn', (_, wrap) => {
+  const bus = makeBus()
+  const res = wrap(fakeExchange().res)
+  void serveSse(bus, Object.assign(res.req, { method: 'GET' }), res)
+  expect(bus.subscriberCount).toBe(1)
+  res.emit('close')
+})
+
+it('lets a transport wait for its turn on a connection whose earlier transport has closed', async () => {
+  const server = await serve((req, res) => req.url === '/events' && sseTransport(req, res).closed)
+  const { socket } = pipeline(server.port, ['/events'])
+  const first = await server.exchange()
+  first.res.end()
+  await first.done
+  socket.write(['/unanswered', '/events'].map((path) => `GET ${path} HTTP/1.1\r\nHost: x\r\n\r\n`).join(''))
+  expect((await server.exchange(2)).res.destroyed).toBe(false)
 })

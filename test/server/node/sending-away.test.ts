@@ -259,3 +259,14 @@ describe('the end of a stream', () => {
     })
   })
 })
+
+it.each([
+  ['HEAD', 'close'],
+  ['GET', 'keep-alive'],
+])('a closed server responds to %s with `Connection: %s`', async (method, expected) => {
+  const bus = makeBus()
+  const before = ({ url }: { url?: unknown }): unknown => url === '/last' && server.server.close()
+  const server = await serveBus(bus, {}, { before })
+  await server.open({ method: 'HEAD' })
+  expect((await server.open({ method, path: '/last' })).headers.get('connection')).toBe(expected)
+})

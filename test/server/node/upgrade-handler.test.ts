@@ -77,6 +77,11 @@ describe('toNodeUpgradeHandler', () => {
     expect(sockets.clients.size).toBe(0)
   })
 
+  it('responds with 400 to a malformed Host, without asking the handler', async () => {
+    const { port } = await upgrading(() => (socket) => socket.close())
+    expect(await opened(port, { host: 'host/admin' })).toBe('400 undefined ')
+  })
+
   it('sends each cookie of such a response', async () => {
     const headers = new Headers([
       ['set-cookie', 'a=1'],
@@ -86,7 +91,7 @@ describe('toNodeUpgradeHandler', () => {
     const request = get({ port, headers: { connection: 'upgrade', upgrade: 'websocket' } })
     const [response] = await once(request, 'response')
     response.resume()
-    expect(response.headers['set-cookie']).toEqual(['a=1', 'b=2'])
+    expect(response.headers).toMatchObject({ 'set-cookie': ['a=1', 'b=2'], connection: 'close' })
   })
 
   it.each<[string, () => unknown]>([

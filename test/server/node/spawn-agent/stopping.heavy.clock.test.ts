@@ -1,3 +1,4 @@
+import { getEventListeners } from 'node:events'
 import { existsSync, readFileSync } from 'node:fs'
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
 import { fakeClock } from '../../../support/http/surfaces.ts'
@@ -18,27 +19,30 @@ test('an aborted signal starts no process', async () => {
   await expect(writer.write(notification(1))).rejects.toMatchObject({ code: 'aborted' })
 })
 
-test('the agent gets the messages written right before the abort, and can still write', async () => {
-  fakeClock()
-  const path = temporaryPath()
-  const controller = new AbortController()
-  const { next, reader, writer } = start(
-    `const received = []
+test.each([true, false])(
+  'the agent gets the last messages, and can still write (closed: %s)',
+  async (closes) => {
+    fakeClock()
+    const path = temporaryPath()
+    const controller = new AbortController()
+    const { next, reader, writer } = start(
+      `const received = []
     onLine((text) => received.push(JSON.parse(text).params)).on('close', () =>
       process.stdout.write('x'.repeat(2e6), (error) => fs.writeFileSync(${JSON.stringify(path)}, String(error ?? received))))
     send(process.pid)`,
-    { signal: controller.signal },
-  )
-  const pid = await next()
-  const pending = reader.read()
-  // Each is larger than the pipe.
-  for (const n of [1, 2, 3]) void writer.write({ ...notification(n), padding: 'x'.repeat(500_000) })
-  void writer.close()
-  controller.abort()
-  expect((await pending).done).toBe(true)
-  await until(() => !isRunning(pid) && isCleanedUp())
-  expect(readFileSync(path, 'utf8')).toBe('1,2,3')
-})
+      { signal: controller.signal },
+    )
+    const pid = await next()
+    const pending = reader.read()
+    // Each is larger than the pipe.
+    for (const n of [1, 2, 3]) void writer.write({ ...notification(n), padding: 'x'.repeat(500_000) })
+    if (closes) void writer.close()
+    controller.abort()
+    expect((await pending).done).toBe(true)
+    await until(() => !isRunning(pid) && isCleanedUp())
+    expect(readFileSync(path, 'utf8')).toBe('1,2,3')
+  },
+)
 
 test.each(['abort', 'cancel'])('%s ends a busy agent, and leaves no timer or later signal', async (how) => {
   const clock = fakeClock()
@@ -88,4 +92,12 @@ test('all agents share one listener for each event of the process', async () => 
   const agents = [1, 2, 3].map(() => start(BUSY))
   expect(listeners()).toEqual(BEFORE.map((count) => count + 1))
   await Promise.all(agents.map(({ reader }) => reader.cancel()))
+})
+
+test('aborting `writable` closes stdin, and the exit leaves no listener on the signal', async () => {
+  const { signal } = new AbortController()
+  const { reader, writer } = start('process.stdin.resume()', { signal })
+  await writer.abort()
+  expect((await reader.read()).done).toBe(true)
+  expect(getEventListeners(signal, 'abort')).toEqual([])
 })
