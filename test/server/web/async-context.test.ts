@@ -2,12 +2,16 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { describe, expect, onTestFinished, test } from 'vitest'
+import { createLogBus } from '../../../src/backends/log/index.ts'
 import { connectBus, connectChannels } from '../../../src/client/index.ts'
 import { createProjection, createStore } from '../../../src/extensions/state/index.ts'
 import { EventBus, type Frame } from '../../../src/index.ts'
 import { channelsResponse, sseResponse } from '../../../src/server/web/index.ts'
 import { faultyFetch } from '../../../src/testing/index.ts'
-import { until } from '../../support/until.ts'
+import { WebStream } from '../../support/http/surfaces.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
+import { openNode, publish } from '../../support/log/shared-bus.ts'
+import { settle, until } from '../../support/until.ts'
 
 const users = new AsyncLocalStorage<string>()
 
@@ -24,6 +28,23 @@ describe('on the server', () => {
     await bus.end()
     const named = (await Promise.all(texts)).map((text) => [...new Set(text.match(/(?<=for )\w+/g))])
     expect(named).toEqual([['ada'], ['bob']])
+  })
+
+  test.each(['snapshot', 'onClose', 'onError'])('`%s` alone keeps its user', async (name) => {
+    const server = new MemoryServer({ request: () => (isDenied ? 'denied' : 'delivered') })
+    let isDenied = false
+    await publish((await openNode((all) => createLogBus(server.log(), all))).bus, 1)
+    const { bus } = await openNode((all) => createLogBus(server.log(), all))
+    isDenied = name === 'onError'
+    const seen: unknown[] = []
+    const options = { [name]: () => seen.push(users.getStore()) && { data: 0, lastEventId: 1 } }
+    const request = new Request('http://test/', { headers: isDenied ? { 'last-event-id': '0' } : {} })
+    const response = users.run('ada', () => sseResponse(bus, request, options))
+    await settle()
+    const stream = users.run('eve', () => new WebStream(response))
+    if (name === 'onClose') users.run('eve', () => stream.leave())
+    await until(() => seen.length > 0)
+    expect(seen).toEqual(['ada'])
   })
 
   test('requests that wait for the same promise of a bus keep their own users', async () => {

@@ -1,6 +1,7 @@
-import { describe, expect, it, onTestFinished } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
-import { heard } from '../../support/http/client.ts'
+import { sseResponse } from '../../../src/server/web/index.ts'
+import { ended, heard } from '../../support/http/client.ts'
 import {
   hearMarker,
   makeBus,
@@ -10,6 +11,7 @@ import {
   type SseOptions,
   surfaces,
   web,
+  webRequest,
 } from '../../support/http/surfaces.ts'
 import { idsFrom } from '../../support/http/transcript.ts'
 import { MemoryServer } from '../../support/log/memory-log.ts'
@@ -180,9 +182,61 @@ it('an event that JSON cannot carry makes a client with snapshots take a new one
 it('an event whose `_meta` JSON cannot carry is lost only for clients of envelopes', async () => {
   const bus = makeBus()
   const [envelopes, payloads] = [await web.open(bus), await web.open(bus, { data: 'payload' })]
-  bus.publish({ type: 'note', data: 'fine', _meta: { size: 1n } })
+  const _meta: { size: unknown } = { size: 1n }
+  bus.publish({ type: 'note', data: 'fine', _meta })
   for (const stream of [envelopes, payloads]) await heard(stream, (t) => t.cursor === 'e1:1')
   expect([envelopes.transcript.payloads, payloads.transcript.payloads]).toEqual([[], ['fine']])
+  _meta.size = 1
+  const replay = await web.open(bus, {}, resuming('e1:0'))
+  await heard(replay, (t) => t.cursor === 'e1:1')
+  expect(replay.transcript.payloads).toEqual([])
+})
+
+it.each([
+  ['leaves out', () => undefined, 0],
+  ['throws for', () => expect.fail('no'), 3],
+])('a control frame that a format %s writes nothing but its cursor block', async (_, control, errors) => {
+  const bus = makeBus()
+  publishNotes(bus, 1)
+  bus.end()
+  const format: Format = ({ id }) => (id ? ': no ID\n\n' : control())
+  const options = { format, retryMs: 0, heartbeatMs: 0 }
+  expect(await sseResponse(bus, webRequest(resuming('e0:5')), options).text()).toBe(
+    ': no ID\n\n: resumed\n\nid: e1:1\nevent: cursor\ndata:\n\n',
+  )
+  expect(bus.diagnostics.filter(({ type }) => type === 'callback_error')).toHaveLength(errors)
+  expect(await sseResponse(bus, webRequest(resuming('junk')), options).text()).toMatch(/^id: e1:1\n/)
+})
+
+it.each([
+  ['leaves out is replaced by a cursor block', () => undefined, /^: replay_complete\n\nid: e1:0\n/, 'ended'],
+  ['throws for ends the stream without a cursor', () => expect.fail('no'), /^$/, 'error'],
+])('a snapshot that a format %s', async (_, onSnapshot, text, reason) => {
+  const [bus, onClose] = [makeBus(), vi.fn()]
+  const format: Format = ({ type }) => (type === 'snapshot' ? onSnapshot() : undefined)
+  const snapshot = () => ({ data: null, lastEventId: 0 })
+  const options = { format, snapshot, retryMs: 0, heartbeatMs: 0, onClose, onError() {} }
+  bus.end()
+  expect(await sseResponse(bus, webRequest(), options).text()).toMatch(text)
+  expect(onClose.mock.calls).toMatchObject([[{ reason }]])
+})
+
+it('an ephemeral event is sent once, ends a poll, and is only for clients of envelopes', async () => {
+  const bus = makeBus()
+  const path = '/?sseEphemeral=1'
+  const stream = await web.open(bus, {}, { path })
+  const poll = await web.open(bus, {}, { path: `${path}&ssePoll=25000` })
+  const payloads = await web.open(bus, { data: 'payload' }, { path })
+  for (const data of ['<a>', '<b>']) {
+    bus.publishEphemeral({ type: 'typing', data })
+    await heard(stream, (t) => t.text.includes(data))
+  }
+  await ended(poll)
+  await hearMarker(bus, payloads)
+  expect([stream, payloads].map(({ transcript }) => transcript.text.match(/<.>/g))).toEqual([
+    ['<a>', '<b>'],
+    null,
+  ])
 })
 
 it('the IDs of a stream have the new epoch once its log has lost its history', async () => {

@@ -130,3 +130,18 @@ it('a client that cannot resume stays connected through an outage', async () => 
   await passSeconds(25)
   expect(onClose).not.toHaveBeenCalled()
 })
+
+it('a stream that opens during an outage ends at once, unless its bus has ended', async () => {
+  const [open, ended] = [await deployment('down'), await deployment('down')]
+  await ended.bus.end()
+  const onClose = vi.fn()
+  const unread = sseResponse(ended.bus, new Request('http://localhost/'), { onClose })
+  for (const { fail } of [open, ended]) fail()
+  await passSeconds(12)
+  const late = sseResponse(ended.bus, new Request('http://localhost/'))
+  for (const response of [unread, late])
+    expect(await response.text()).toMatch(/event: cursor\ndata:\n\nevent: stream_ended/)
+  onClose.mockClear()
+  sseResponse(open.bus, new Request('http://localhost/'), { onClose })
+  expect(onClose).toHaveBeenCalledExactlyOnceWith(expect.objectContaining({ reason: 'error' }))
+})

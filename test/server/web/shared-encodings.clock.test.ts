@@ -80,6 +80,8 @@ describe('the bytes of any event', () => {
       expect(client.text).toContain(data.text)
       data.text = 'changed'
     }
+    // Also if the streams of other buses leave meanwhile.
+    for (const { bus } of await publishEach()) bus.close()
     await vi.advanceTimersByTimeAsync(1000)
     await collect()
     for (const { bus, client } of rooms) {

@@ -1,8 +1,11 @@
 import { expect, it, onTestFinished, vi } from 'vitest'
+import { createLogBus } from '../../../src/backends/log/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
 import { SharedEncodings } from '../../../src/server/web/shared-encodings.ts'
 import { heard } from '../../support/http/client.ts'
 import { makeBus, publishNotes, type SseOptions, web, webRequest } from '../../support/http/surfaces.ts'
+import { MemoryServer } from '../../support/log/memory-log.ts'
+import { openNode, publish } from '../../support/log/shared-bus.ts'
 import { settle } from '../../support/until.ts'
 
 it.each([10, 300_000])('each view gets its own ID for an event of %i bytes', async (size) => {
@@ -20,8 +23,12 @@ it.each([10, 300_000])('each view gets its own ID for an event of %i bytes', asy
 })
 
 // Tested directly, since only a garbage collection shows what streams have released.
-it('all groups of streams together share at most 32 MiB', () => {
-  const encoding = { bytes: new Uint8Array(2 ** 16), lastId: undefined }
+it.each([0, 2 ** 14])('all groups of streams share at most 32 MiB, with texts of length %i', (length) => {
+  const encoding = {
+    bytes: new Uint8Array(2 ** 16 - 2 * length),
+    lastId: undefined,
+    text: 'x'.repeat(length),
+  }
   const entries = Array.from({ length: 2000 }, (_, n) => ({
     group: SharedEncodings.join(`group ${n % 2}`),
     event: {},
@@ -34,8 +41,8 @@ it('all groups of streams together share at most 32 MiB', () => {
     group.set(event, encoding)
     if (n % 100 === 0) most = Math.max(most, entries.filter(({ group, event }) => group.get(event)).length)
   }
-  expect(most * encoding.bytes.length).toBeGreaterThan(16 * 2 ** 20)
-  expect(most * encoding.bytes.length).toBeLessThanOrEqual(32 * 2 ** 20)
+  expect(most * 2 ** 16).toBeGreaterThan(16 * 2 ** 20)
+  expect(most * 2 ** 16).toBeLessThanOrEqual(32 * 2 ** 20)
 })
 
 it('streams that differ in any option get the bytes that each would get alone', async () => {
@@ -62,6 +69,7 @@ it('streams that differ in any option get the bytes that each would get alone', 
     return (await Promise.all(texts)).map((text) => text.replace(/x{1000,}/, ({ length }) => `${length}`))
   }
   const alone = await Promise.all(variants.map((options) => read([options])))
+  for (const [n, { cursor }] of variants.entries()) expect(/^id:/m.test(`${alone[n]}`)).toBe(cursor !== false)
   expect(await read(variants)).toEqual(alone.flat())
 })
 
@@ -82,6 +90,16 @@ it('a stream leaves every group that it has joined', async () => {
   onTestFinished(() => void vi.restoreAllMocks())
   const snapshot = () => ({ data: null, lastEventId: 0 })
   await sseResponse(makeBus(), webRequest(), { view: 'staff', snapshot }).body?.cancel()
+  // This one changes its group with the epoch.
+  const server = new MemoryServer({ delay: () => Promise.resolve() })
+  const { bus } = await openNode((all) => createLogBus(server.log(), all))
+  const text = sseResponse(bus, webRequest()).text()
+  await publish(bus, 1)
+  server.stored = undefined
+  await publish(bus, 1)
+  await bus.close()
+  // A reconnect must not be told of the same gap again.
+  expect(await text).toMatch(new RegExp(`event: state_resync_required\n.*\n\nid: ${bus.epoch}:0\n`))
   expect(join).toHaveBeenCalled()
   expect(leave).toHaveBeenCalledTimes(join.mock.calls.length)
 })

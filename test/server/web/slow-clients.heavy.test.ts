@@ -67,12 +67,16 @@ describe('slow clients that are given what they missed', () => {
   const RING = 300
   const bus = () => makeBus({ ringSize: RING })
 
-  it('keep at most two rings alive that are gone: the one furthest behind makes room', async () => {
+  it.each(['cursor', 'from', 'snapshot', 'overflow'])('keep at most two old rings: %s', async (start) => {
     const shared = bus()
+    const snapshot = () => ({ data: null, lastEventId: shared.earliestAvailableId })
+    const options = { from: { from: 'earliest' as const }, snapshot: { snapshot } }[start] ?? { maxQueued: 1 }
+    const cursor = start === 'cursor' ? 'e1:0' : undefined
     publishNotes(shared, RING, KB)
     const clients = []
     for (let n = 0; n < 6; n++) {
-      const client = slowClient(shared, 'e1:0', { label: `client ${n}` })
+      const client = slowClient(shared, cursor, { ...options, label: `client ${n}` })
+      if (start === 'overflow') publishNotes(shared, RING, KB)
       for (let chunk = 0; chunk < 3; chunk++) await client.take()
       clients.push(client)
       publishNotes(shared, 2 * RING, KB)
