@@ -30,7 +30,6 @@ if (flags['esm-only']) {
 } else {
   await build({ ...prepareDeclarations(), silent: flags.silent })
   assignCommonJsExports()
-  await markTypeOnlyExports()
   await shareDeclarations()
   importMainDeclarations()
 }
@@ -67,25 +66,6 @@ function assignCommonJsExports() {
   }
 }
 
-/** @type {(name: string) => Promise<string[]>} */
-async function valuesOf(name) {
-  return Object.keys(await import(pathToFileURL(`dist/${name}.js`).href))
-}
-
-/** tsup drops the `type` from the export of a class, so that `instanceof` compiles, and the import then throws. */
-async function markTypeOnlyExports() {
-  for (const name of names) {
-    const path = `dist/${name}.d.cts`
-    const [text, values] = [readFileSync(path, 'utf8'), await valuesOf(name)]
-    const isTypeOnlyClass = (/** @type {string} */ one) =>
-      !values.includes(one) && text.includes(`declare class ${one}`)
-    const marked = text.replace(/^export \{.*\};$/m, (list) =>
-      list.replace(/(?<=[{,] )\w+(?=,| \})/g, (one) => (isTypeOnlyClass(one) ? `type ${one}` : one)),
-    )
-    writeFileSync(path, marked)
-  }
-}
-
 /**
  * Replaces the ES module declarations with re-exports of the CommonJS ones. A class with private members would otherwise be another type in
  * each format. The other direction does not compile under `module: node16`.
@@ -96,7 +76,7 @@ async function shareDeclarations() {
   copyFileSync('dist/testing.d.cts', 'dist/testing.d.ts')
   for (const name of names.filter((name) => name !== 'testing')) {
     // ESLint's import plugin does not follow `export *` into a `.d.cts` file.
-    const values = await valuesOf(name)
+    const values = Object.keys(await import(pathToFileURL(`dist/${name}.js`).href))
     const source = `'./${name}.cjs'`
     writeFileSync(
       `dist/${name}.d.ts`,

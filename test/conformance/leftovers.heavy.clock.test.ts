@@ -10,6 +10,7 @@ import { resumable, resumingFetch } from '../../src/integrations/fetch/index.ts'
 import { SessionRegistry } from '../../src/server/session/index.ts'
 import { channelsResponse, sseResponse, sseTransport } from '../../src/server/web/index.ts'
 import { passWithTurns } from '../support/clock.ts'
+import { busLike } from '../support/http/surfaces.ts'
 import { expectNoLeftovers } from '../support/leftovers.ts'
 import { MemoryServer } from '../support/log/memory-log.ts'
 import { TestFile } from '../support/sqlite/bus.ts'
@@ -53,7 +54,7 @@ it('a route and its clients keep nothing of streams, polls, channels and stores 
   const fetch = fetchOf((request) =>
     request.url.includes('/channels')
       ? channelsResponse(() => ({ bus, signal, snapshot }), request, { signal, maxDurationMs: 60_000 })
-      : sseResponse(bus, request, { signal, snapshot, maxDurationMs: 60_000 }),
+      : sseResponse(busLike(bus, {}), request, { signal, snapshot, maxDurationMs: 60_000 }),
   )
   const channels = connectChannels('http://host/channels', { fetch, signal })
   const watch = { onEvent() {}, signal }

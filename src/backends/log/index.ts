@@ -1,6 +1,6 @@
 /* Builds a bus that several processes share on any backend that can store an ordered log. */
 
-export { createLogBus, type LogBus } from './bus.ts'
+export { createLogBus, LogBus } from './bus.ts'
 export { BackendUnavailableError } from './errors.ts'
 export type { LogBusOptions, LogDiagnostic } from './options.ts'
 export type {

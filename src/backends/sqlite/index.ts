@@ -5,7 +5,7 @@ import type { SchemaOptions } from '../../core/schemas.ts'
 import { SqliteBus } from './bus.ts'
 import { checkSqliteOptions, type SqliteBusOptions } from './options.ts'
 
-export type { SqliteBus } from './bus.ts'
+export { SqliteBus } from './bus.ts'
 export type { SqliteDatabase, SqliteStatement } from './database.ts'
 export { SqliteBusError, type SqliteBusErrorCode } from './errors.ts'
 export type { SqliteBusOptions, SqliteDiagnostic } from './options.ts'
