@@ -4,7 +4,8 @@ import { TestRunner } from 'vitest'
 import { Notes } from './notes.mjs'
 import { switches } from './switches.mjs'
 
-const { setTimeout, clearTimeout, setImmediate } = globalThis
+// Taken before a test fakes the clock.
+const { setTimeout, clearTimeout, setImmediate, Date: RealDate } = globalThis
 const now = performance.now.bind(performance)
 
 /** A test that takes longer than this, given its usual duration, hangs. */
@@ -80,7 +81,7 @@ export default class MutantRunner extends TestRunner {
   onBeforeTryTask(test) {
     super.onBeforeTryTask(test)
     const { mutant, limitMs = UNCHANGED_LIMIT_MS } = this.#run
-    notes.setRunning({ test: test.id, mutant, deadline: Date.now() + 3 * limitMs + 3000 })
+    notes.setRunning({ test: test.id, mutant, deadline: RealDate.now() + 3 * limitMs + 3000 })
     this.config.hookTimeout = limitMs
     this.#hasUnhandled = false
     this.#startedAt = now()

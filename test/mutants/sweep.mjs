@@ -25,8 +25,11 @@ export async function sweep(mutants, { filters, isQuick, seconds, log }) {
   const vitest = await startVitest(mutants, folder)
   const killed = new Set()
   const watchdog = setInterval(() => {
-    for (const { pid, deadline } of notes.running()) {
-      if (Date.now() > deadline && !killed.has(pid)) kill(pid, killed)
+    for (const run of notes.running()) {
+      if (Date.now() < run.deadline || killed.has(run.pid)) continue
+      // At once, or the change would hang every other file of this round.
+      noteCrash(notes, run)
+      kill(run.pid, killed)
     }
   }, 500)
   try {
@@ -54,6 +57,10 @@ export async function sweep(mutants, { filters, isQuick, seconds, log }) {
     await vitest.close()
     rmSync(folder, { recursive: true })
   }
+}
+
+function noteCrash(notes, { mutant }) {
+  if (mutant !== undefined) notes.add('detected', { mutant, by: 'a hang or a crash' })
 }
 
 function kill(pid, killed) {
@@ -120,7 +127,7 @@ async function runStage(vitest, notes, pending, log) {
     )
     for (const tried of notes.news('tried')) markTried(tried)
     for (const run of notes.running({ take: true })) {
-      if (run.mutant !== undefined) notes.add('detected', { mutant: run.mutant, by: 'a hang or a crash' })
+      noteCrash(notes, run)
       markTried(run)
     }
   }
