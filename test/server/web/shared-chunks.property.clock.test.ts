@@ -1,7 +1,7 @@
 /** A wrong chunk would send one user another's events. So each stream of a mixed room is compared with a model. */
 
 import fc from 'fast-check'
-import { expect, it } from 'vitest'
+import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import { type BusEvent, type BusLike, EventBus, type Frame, type Subscription } from '../../../src/index.ts'
 import { serveChannels, serveSse } from '../../../src/server/node/index.ts'
 import { type SseStreamOptions, type StreamClosed, sseResponse } from '../../../src/server/web/index.ts'
@@ -11,6 +11,10 @@ import { fakeExchange } from '../../support/http/fakes.ts'
 import { busLike } from '../../support/http/surfaces.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 import { until } from '../../support/until.ts'
+
+// Backlogs share a millisecond per turn. On a real clock, it could run out between a stream and its twin.
+beforeEach(() => void vi.useFakeTimers({ toFake: ['performance', 'Date', 'setTimeout', 'clearTimeout'] }))
+afterEach(() => void vi.useRealTimers())
 
 /** Each list starts with several copies of its usual value, so that streams often have something in common. */
 const usually = <const T>(usual: T, ...others: T[]) => fc.constantFrom(usual, usual, usual, ...others)
