@@ -22,6 +22,8 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
+          # `test:repeat` finds the changed tests in the history.
+          fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-node@v7
         with:

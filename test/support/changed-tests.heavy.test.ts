@@ -1,0 +1,71 @@
+import { execFileSync } from 'node:child_process'
+import { appendFileSync, mkdirSync, mkdtempSync, rmSync, utimesSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { expect, it, onTestFinished } from 'vitest'
+// @ts-expect-error: Node.js 20 runs the script as it is, so it has no types.
+import { changedTests } from './changed-tests.mjs'
+
+const FILES = ['test/a.test.ts', 'test/b.test.ts', 'test/c.test.ts'] as const
+const [A, B, C] = FILES
+
+function folder() {
+  const cwd = mkdtempSync(join(tmpdir(), 'bus-changes-'))
+  onTestFinished(() => rmSync(cwd, { recursive: true, force: true }))
+  const identity = ['-c', 'user.name=test', '-c', 'user.email=test@localhost', '-c', 'commit.gpgsign=false']
+  const git = (...args: string[]) => execFileSync('git', [...identity, ...args], { cwd, stdio: 'ignore' })
+  function edit(...files: string[]) {
+    mkdirSync(join(cwd, 'test'), { recursive: true })
+    for (const file of files) appendFileSync(join(cwd, file), 'edit\n')
+  }
+  function commit(...files: string[]) {
+    edit(...files)
+    git('add', '.')
+    git('commit', '--message', 'Edit')
+  }
+  return { cwd, git, edit, commit, changed: () => changedTests(FILES, cwd) }
+}
+
+function repository() {
+  const origin = folder()
+  origin.git('init', '--initial-branch', 'main')
+  origin.commit(A, B)
+  origin.commit(B)
+  return origin
+}
+
+function clone(...args: string[]) {
+  const copy = folder()
+  copy.git('clone', ...args, `${pathToFileURL(repository().cwd)}`, '.')
+  return copy
+}
+
+it('takes the tests that the remote lacks, committed or not', () => {
+  const { commit, edit, changed } = clone()
+  commit('test/support.ts')
+  expect(changed()).toEqual([])
+  commit(A)
+  edit(C)
+  expect(changed()).toEqual([C, A])
+})
+
+it('takes the recently edited tests without a remote', () => {
+  const { commit, changed } = repository()
+  commit(C)
+  expect(changed()).toEqual([C, B])
+})
+
+it('takes the uncommitted tests without a history', () => {
+  const { edit, changed } = clone('--depth', '1')
+  edit(C)
+  expect(changed()).toEqual([C])
+})
+
+it('takes the newest files without a repository', () => {
+  const { cwd, edit } = folder()
+  const files = Array.from({ length: 50 }, (_, n) => `test/${n}.test.ts`)
+  edit(...files)
+  for (const [n, file] of files.entries()) utimesSync(join(cwd, file), n, n)
+  expect(changedTests(files, cwd)).toEqual(files.slice(10).reverse())
+})
