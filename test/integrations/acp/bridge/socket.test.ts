@@ -4,11 +4,13 @@ import { createWebSocketStream } from '@agentclientprotocol/sdk/experimental/ws-
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { WebSocket } from 'ws'
 import { connected, type Message, scriptedAgent } from '../../../support/acp/agent.ts'
-import { INITIALIZE, prompt } from '../../../support/acp/bridge.ts'
+import { INITIALIZE, prompt, scene } from '../../../support/acp/bridge.ts'
 import { SocketClient, socketScene } from '../../../support/acp/socket.ts'
 import type { Fate } from '../../../support/network/chaos-plan.ts'
 import { chaosProxy } from '../../../support/network/chaos-proxy.ts'
+import { nestedJson } from '../../../support/session/input.ts'
 import { settle, until } from '../../../support/until.ts'
+import { rawSocket } from './raw-socket.ts'
 
 describe('the WebSocket client of the official SDK', () => {
   it('runs a whole turn with its permission over the bridge', async () => {
@@ -276,4 +278,32 @@ it('closing the socket of a client that has stopped reading leaves no unhandled 
   await until(() => sockets.size === 0)
   await settle()
   expect(onRejection).not.toHaveBeenCalled()
+})
+
+describe('a deeply nested frame', () => {
+  const request = (params: string) => `{"jsonrpc":"2.0","id":1,"method":"_deep","params":${params}}`
+  const error = { data: { code: 'too_deep' } }
+
+  it('is refused without being parsed if it is large, and under its ID if it is small', async () => {
+    const { write, read, socket } = await rawSocket(scene())
+    const parse = vi.spyOn(JSON, 'parse')
+    onTestFinished(() => parse.mockRestore())
+    const large = request(nestedJson(600_000))
+    write(large)
+    write(request(nestedJson(600)))
+    await until(() => read.length === 3)
+    expect(read.slice(1)).toMatchObject([
+      { id: null, error },
+      { id: 1, error },
+    ])
+    expect(parse.mock.calls.some(([text]) => text === large)).toBe(false)
+    expect(socket.readyState).toBe(1)
+  })
+
+  it('is not mistaken for a large text with brackets', async () => {
+    const server = scene()
+    const { write } = await rawSocket(server)
+    write(request(`{"text":"${'['.repeat(2 ** 20)}"}`))
+    await until(() => server.agents[0]?.received.length === 2)
+  })
 })
