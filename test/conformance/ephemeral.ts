@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest'
+import { matchEvents } from '../../src/extensions/router/index.ts'
 import type { BusEvent, Diagnostic, SubscribeOptions } from '../../src/index.ts'
 import { complete, range } from '../support/bus/frames.ts'
 import { until } from '../support/until.ts'
@@ -43,6 +44,31 @@ export function ephemeral({ open, has }: World): void {
     for (const data of ['a', 'secret', 'b']) bus.publishEphemeral(typing(data))
     expect(heard).toEqual(['a', 'b'])
     expect(asked).toEqual([])
+  })
+
+  it('events cost nothing for indexed subscribers that they do not match', async () => {
+    const { bus } = await open()
+    const asked: string[] = []
+    function join(path: string) {
+      const apply = (filter: (event: BusEvent) => boolean, _: unknown, [event]: [BusEvent]) =>
+        asked.push(path) > 0 && filter(event)
+      return listen(bus, { filter: new Proxy(matchEvents({ path }), { apply }) }).heard
+    }
+    const heard = [join('room.1'), join('room.2'), join('room.*'), listen(bus).heard]
+    bus.publishEphemeral({ ...typing('ann'), path: 'room.1' })
+    expect(heard).toEqual([['ann'], [], ['ann'], ['ann']])
+    expect(asked).not.toContain('room.2')
+  })
+
+  it('events do not reach a subscriber that joins during their delivery', async () => {
+    const { bus } = await open()
+    const late: unknown[][] = []
+    listen(bus, { filter: matchEvents() })
+    bus.subscribe({
+      onEphemeral: () => late.push(listen(bus).heard, listen(bus, { filter: matchEvents() }).heard),
+    })
+    bus.publishEphemeral(typing('ann'))
+    expect(late).toEqual([[], []])
   })
 
   it('events are dropped for a slow subscriber until it catches up', async () => {
