@@ -47,7 +47,7 @@ interface PatternFilter extends Filter {
  * import { matchEvents } from 'resumable-bus/router'
  *
  * const filter = matchEvents({ type: 'job.(done|failed)', path: 'reports.**' })
- * for await (const frame of bus.subscribe({ filter, onEvicted: 'resume' })) console.log(frame.type)
+ * for await (const frame of bus.subscribe({ filter })) console.log(frame.type)
  * ```
  */
 export function matchEvents(patterns: EventPattern = {}): (event: BusEvent) => boolean {

@@ -1,0 +1,104 @@
+/* The options of a registry, checked, with every default filled in. */
+
+import type { EventBus } from '../../core/bus.ts'
+import type { BackendDiagnostic, Diagnostic } from '../../core/diagnostics.ts'
+import type { AnyEvents, EventMap } from '../../core/event.ts'
+import { checkBusOptions, copyBusOptions, type EventBusOptions } from '../../core/options.ts'
+import type { SchemaOptions } from '../../core/schemas.ts'
+import { bindContext } from '../../util/async-context.ts'
+import { invalidArgument } from '../../util/errors.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
+
+/** How a `BusRegistry` creates buses, when it releases them, and how many it allows. */
+export interface BusRegistryOptions<Made, Events = AnyEvents, Inputs = Events> {
+  /**
+   * The options of each in-memory bus, as for `new EventBus`, without `epoch` and `startAfterId`. Its `schemas` give the buses their
+   * event types. Cannot be combined with `create`.
+   */
+  busOptions?: (Omit<EventBusOptions, 'epoch' | 'startAfterId'> & SchemaOptions<Events, Inputs>) | undefined
+  /**
+   * Creates the bus for a name, such as one on a backend. May return a promise. An in-memory bus that it returns loses its events when
+   * it is released. Default: `new EventBus(busOptions)`.
+   */
+  create?: ((name: string) => Made) | undefined
+  /**
+   * Milliseconds without subscribers or new events after which a bus is released. For a persistent bus, `get` also restarts this time.
+   * A released in-memory bus is garbage collected, unless your code still references it. A persistent bus is closed, on SQLite only
+   * after its pending writes. Default: 300,000. 0 means never, as does `Infinity`.
+   *
+   * By default, the events of up to `maxBuses` released buses stay while memory allows: `peek` and `entries` find them, and `get`
+   * continues them unless the bus had ended. They go with their bus if it had a projection, or if you set this option, `create` or
+   * `maxTotalBytes: Infinity`.
+   */
+  idleMs?: number | undefined
+  /**
+   * Maximum number of buses. Default: 10,000. At this limit, `get` releases the oldest bus without new events or subscribers, if there
+   * are more than 100 of those. Otherwise it throws synchronously with `code: 'bus_limit_exceeded'` for a new or released name.
+   */
+  maxBuses?: number | undefined
+  /**
+   * Limits the memory of retained events across all buses, released ones included. Default: the memory budget of the process.
+   *
+   * An event counts as twice the UTF-8 bytes of its JSON plus 640 bytes. Beyond the limit, the oldest events of all buses are dropped,
+   * and a subscriber that needs one gets `state_resync_required`. An event that exceeds the limit by itself is delivered live and
+   * clears only its own bus's history. A persistent bus loses no events: it drops them only from memory, and reads them from its
+   * backend when needed.
+   *
+   * With a limit, `create` must return a bus of this package. For a wrapper, `get` throws or rejects with a `TypeError`.
+   */
+  maxTotalBytes?: number | undefined
+  /**
+   * Receives the diagnostics of every bus with its name, in addition to the bus's own `onDiagnostic`. Warnings from before `create`
+   * has returned or resolved go only to the bus's own handler, or to the console if it has none. Wrappers are not covered.
+   */
+  onDiagnostic?: ((diagnostic: Diagnostic | BackendDiagnostic, name: string) => void) | undefined
+}
+
+const DEFAULT_IDLE_MS = 300_000
+
+const REGISTRY_RULES = {
+  create: { type: 'function' },
+  busOptions: { type: 'object' },
+  idleMs: { type: 'number', min: 0 },
+  maxBuses: { type: 'number', default: 10_000 },
+  maxTotalBytes: { type: 'number' },
+  onDiagnostic: { type: 'function' },
+} as const satisfies OptionRules<BusRegistryOptions<unknown>>
+
+/** What a registry hands out: the result of `create`, or a bus with the event types of `busOptions.schemas`. */
+export type RegistryBus<
+  Made,
+  Events extends EventMap<Events>,
+  Inputs extends EventMap<Inputs>,
+> = string extends keyof Events ? Made : EventBus<Events, Inputs>
+
+/** Throws `TypeError` or `RangeError` naming the option. */
+export function checkRegistryOptions<Made>(options: BusRegistryOptions<Made>) {
+  const { create, busOptions, idleMs, maxBuses, maxTotalBytes, onDiagnostic } = readOptions(
+    options,
+    REGISTRY_RULES,
+  )
+  if (create && busOptions)
+    throw invalidArgument('busOptions cannot be combined with create, which sets the options itself')
+  return {
+    create,
+    busOptions: sharedBusOptions(busOptions ?? {}),
+    idleMs: (idleMs ?? DEFAULT_IDLE_MS) || Infinity,
+    maxBuses,
+    maxTotalBytes,
+    /** With no limit at all, histories would pile up. */
+    keepsHistories: !create && idleMs === undefined && maxTotalBytes !== Infinity,
+    onDiagnostic: bindContext(onDiagnostic),
+  }
+}
+
+function sharedBusOptions(given: EventBusOptions): EventBusOptions {
+  // A later bus of the same name would reuse IDs within that epoch.
+  if (given.epoch !== undefined || given.startAfterId !== undefined)
+    throw invalidArgument(
+      'busOptions cannot have epoch or startAfterId, since each bus has its own. Use create',
+    )
+  const options = copyBusOptions(given)
+  // The handler gets the async context of the registry, and not that of the request which first asks for a bus.
+  return { ...options, onDiagnostic: checkBusOptions(options).onDiagnostic }
+}
