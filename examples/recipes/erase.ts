@@ -1,5 +1,5 @@
 // Manual: docs/production/erasure.md
-import type { BusEvent, BusLike } from 'resumable-bus'
+import { type BusEvent, type BusLike, EventBus } from 'resumable-bus'
 import { createProjection, type Projection } from 'resumable-bus/state'
 
 type Message = { userId: string; text: string }
@@ -22,6 +22,7 @@ export function projectMessages(room: BusLike) {
 
 /** Safe to repeat. Stop the user from publishing first. */
 export async function eraseUser(room: BusLike, userId: string) {
+  if (room.ended && room.constructor === EventBus) return room.close() // in memory, this deletes its events
   const event = await room.publish({ type: 'user_erased', data: { userId } })
   if (!event || !room.trim) throw new Error('the room has ended, or cannot be trimmed')
   await projections.get(room)?.ready // rejects for an outdated state, which the trim would delete

@@ -4,6 +4,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { expect, onTestFinished, test } from 'vitest'
 import * as state from '../../src/extensions/state/index.ts'
 import type { BusLike } from '../../src/index.ts'
+import * as root from '../../src/index.ts'
 import { importPrinted, printedSql } from '../support/manual/printed.ts'
 import { TestFile } from '../support/sqlite/bus.ts'
 import { TestDatabase } from '../support/sqlite/database.ts'
@@ -17,6 +18,7 @@ interface Recipe {
 
 test("VACUUM removes an erased user's bytes from the files, and keeps the other user's messages", async () => {
   const { projectMessages, eraseUser } = importPrinted<Recipe>(PAGE, 'erase.ts', {
+    'resumable-bus': root,
     'resumable-bus/state': state,
   })
   const file = TestFile.forTest()

@@ -13,7 +13,7 @@ const { reduce, projectMessages, eraseUser } = importPrinted<{
   reduce(messages: Message[], event: root.BusEvent): Message[]
   projectMessages(room: root.BusLike): state.Projection<Message[]>
   eraseUser(room: root.BusLike, userId: string): Promise<void>
-}>('production/erasure.md', 'erase.ts', { 'resumable-bus/state': state })
+}>('production/erasure.md', 'erase.ts', { 'resumable-bus': root, 'resumable-bus/state': state })
 
 const { olderMessages } = importPrinted<{
   olderMessages(room: root.BusLike, request: Request): Promise<Response>
@@ -72,6 +72,14 @@ export function historyRecipes(create: () => Storage | Promise<Storage>): void {
       [bob, bob, bob],
       [bob, bob, bob],
     ])
+  })
+
+  test('erasing an ended room is refused, since its stored state would keep the data', async () => {
+    const room = await (await create()).open()
+    await projectMessages(room).ready
+    await talk(room)
+    await room.end()
+    await expect(eraseUser(room, ada.userId)).rejects.toThrow('has ended')
   })
 
   test('a script that forgets the projection is refused, and succeeds with it', async () => {

@@ -1,11 +1,12 @@
-/** Recipes that keep a persistent bus never write to it once its registry has closed it. */
+/** What the recipes do with a room that its registry has released, or closed. */
 
 import * as events from 'node:events'
 import { readFileSync } from 'node:fs'
 import { expect, test, vi } from 'vitest'
+import * as state from '../../src/extensions/state/index.ts'
 import * as root from '../../src/index.ts'
 import { useConsole } from '../support/console.ts'
-import { evaluate, printedWith } from '../support/manual/printed.ts'
+import { evaluate, importPrinted, printedWith } from '../support/manual/printed.ts'
 import { TestFile } from '../support/sqlite/bus.ts'
 
 const printed = useConsole()
@@ -58,6 +59,44 @@ test.each(['complete', 'failed'])(
     expect([await dataOf(bus), bus.ended, printed]).toEqual([['one', 'two', status], true, []])
   },
 )
+
+test('the output of a finished job is still served after it has been idle', async () => {
+  const recipe = printedWith('guides/jobs.md', 'startJob')
+  const source = [/^const buses = .*/m, /^async function streamJob\(.*?^}/ms].map((part) => part.exec(recipe))
+  const served: root.BusLike[] = []
+  const { buses, streamJob } = evaluate<{
+    buses: root.BusRegistry
+    streamJob(name: string, req: object, res: object): Promise<void>
+  }>(`import { BusRegistry, running, serveSse } from 'app'; export ${source.join('\nexport ')}`, {
+    app: { ...root, running: new Map(), serveSse: (bus: root.BusLike) => served.push(bus) },
+  })
+  using _ = buses
+  buses.get('job').publish({ type: 'status', data: 'complete' })
+  buses.get('job').end()
+  await idle()
+  await streamJob('job', {}, {})
+  expect([buses.size, await Promise.all(served.map(dataOf))]).toEqual([0, [['complete']]])
+})
+
+test('erasing every room of a registry reaches the quiet and the ended ones', async () => {
+  const { eraseUser } = importPrinted<{ eraseUser(room: root.BusLike, userId: string): Promise<void> }>(
+    'production/erasure.md',
+    'erase.ts',
+    { 'resumable-bus': root, 'resumable-bus/state': state },
+  )
+  using rooms = new root.BusRegistry()
+  const say = (name: string) => rooms.get(name).publish({ type: 'said', data: { userId: 'ann' } })
+  for (const name of ['quiet', 'ended']) say(name)
+  rooms.get('ended').end()
+  await idle()
+  for (const name of ['active', 'just ended']) say(name)
+  rooms.get('just ended').end()
+  expect(rooms.entries()).toHaveLength(4)
+
+  for (const [, room] of rooms.entries()) await eraseUser(room, 'ann')
+  const left = await Promise.all(rooms.entries().map(async ([name, room]) => [name, await dataOf(room)]))
+  expect(Object.fromEntries(left)).toEqual({ active: [], quiet: [] })
+})
 
 test('presence keeps its room open for as long as it announces users', async () => {
   using rooms = sqliteRooms()

@@ -1,4 +1,4 @@
-/** The registry of "Sizing memory", on the heap that Node has in a container of 512 MB. */
+/** A registry without options, on the heap that Node has in a container of 512 MB. */
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,27 +8,24 @@ import { ROOT, run, usePackedProject } from './support/project.ts'
 const SMALL_HEAP = ['--max-old-space-size=256', '--max-semi-space-size=1']
 const project = usePackedProject()
 const read = (path: string) => readFileSync(join(ROOT, path), 'utf8')
-const [, options, mebibytes] =
-  /^\| A registry.*?`(\{ maxTotalBytes: (\d+).*?)`/m.exec(read('docs/guides/history.md')) ?? []
 
 test.each([
   ['text with a curly quote', `It’s ${'a few words. '.repeat(800)}`],
   ['CJK text', '数据已经保存。'.repeat(500)],
   ['rows of small objects', Array.from({ length: 500 }, (_, x) => ({ x, y: x + 0.5 }))],
-])('a registry with the printed limit survives %s', async (_name, data) => {
+])('a registry without options survives %s', async (_name, data) => {
   const program = `
     import { BusRegistry } from 'resumable-bus'
     import { sseResponse } from 'resumable-bus/web'
-    const options = ${options}
-    const rooms = new BusRegistry(options)
+    const rooms = new BusRegistry()
     for (let n = 0; n < 50; n++)
       sseResponse(rooms.get('room' + n), new Request('http://localhost/')).body.pipeTo(new WritableStream())
     const json = ${JSON.stringify(JSON.stringify(data))}
-    for (let n = 0; n < options.maxTotalBytes / Buffer.byteLength(json); n++) {
+    for (let n = 0; n < 96 * 2 ** 20 / Buffer.byteLength(json); n++) {
       rooms.get('room' + (n % 50)).publish({ type: 'said', data: JSON.parse(json) })
       if (n % 50 === 0) await new Promise(setImmediate)
     }
-    console.log(rooms.stats().totalBytes / options.maxTotalBytes)
+    console.log(rooms.stats().ringEvents / rooms.stats().published)
     await rooms.close()`
   const { stdout } = await run(project(), process.execPath, [
     ...SMALL_HEAP,
@@ -36,15 +33,16 @@ test.each([
     '--eval',
     program,
   ])
-  expect(Number(stdout)).toBeCloseTo(1, 1)
+  expect(Number(stdout)).toBeGreaterThan(0)
+  expect(Number(stdout)).toBeLessThan(1)
 })
 
-test('no page or recipe gives a registry more', () => {
-  const limits = ['docs', 'examples/recipes']
+test('no page or recipe takes a registry out of the memory budget', () => {
+  const limited = ['docs', 'examples/recipes']
     .flatMap((folder) =>
       readdirSync(join(ROOT, folder), { recursive: true }).map((file) => `${folder}/${file}`),
     )
     .filter((path) => /\.(md|ts|mjs)$/.test(path))
-    .flatMap((path) => [...read(path).matchAll(/BusRegistry\(\{[^}]*maxTotalBytes: (\d+)/g)])
-  expect(Math.max(...limits.map(([, limit]) => Number(limit)))).toBe(Number(mebibytes))
+    .filter((path) => /BusRegistry\(\{[^}]*maxTotalBytes/.test(read(path)))
+  expect(limited).toEqual([])
 })
