@@ -58,7 +58,7 @@ export class PatternTree<Value> {
   }
 
   /** The values of all patterns that match, each once. */
-  find({ system, type, path }: BusEvent): readonly Value[] {
+  find({ id, system, type, path }: BusEvent): readonly Value[] {
     let memo = this.#memoByType.get(type)
     if (!memo || memo.system !== system) {
       memo = { system, nodes: this.#search(system, type), valuesByPath: new Map() }
@@ -71,6 +71,8 @@ export class PatternTree<Value> {
     for (const { values } of this.#follow(memo.nodes, splitInput(path))) {
       if (values) for (const value of values) found.push(value)
     }
+    // An ephemeral event must leave nothing behind.
+    if (id === undefined) return found
     if (memo.valuesByPath.size >= MAX_REMEMBERED_PATHS) memo.valuesByPath = new Map()
     memo.valuesByPath.set(path, found)
     return found

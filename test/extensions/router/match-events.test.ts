@@ -5,6 +5,7 @@ import { EventBus } from '../../../src/index.ts'
 import { observedBus } from '../../support/bus/bus.ts'
 import { complete, DONE } from '../../support/bus/frames.ts'
 import { framesOf } from '../../support/bus/reading.ts'
+import { collect } from '../../support/garbage.ts'
 import { naiveMatch } from '../../support/router/naive-pattern.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 
@@ -167,4 +168,16 @@ describe('a filter by patterns', () => {
     },
     PROPERTY_TIMEOUT,
   )
+})
+
+it('keeps nothing of the paths of ephemeral events', async () => {
+  const bus = new EventBus()
+  bus.subscribe({ filter: matchEvents({ path: 'job.*' }), onEphemeral() {} })
+  await collect()
+  const before = process.memoryUsage().heapUsed
+  for (let job = 0; job < 1000; job++)
+    bus.publishEphemeral({ type: 'progress', path: `job.${`${job}`.padEnd(20_000, 'x')}` })
+  await collect()
+  expect(process.memoryUsage().heapUsed - before).toBeLessThan(10_000_000)
+  bus.close()
 })
