@@ -22,7 +22,8 @@ export function projectMessages(room: BusLike) {
 
 /** Safe to repeat. Stop the user from publishing first. */
 export async function eraseUser(room: BusLike, userId: string) {
-  if (room.ended && room.constructor === EventBus) return room.close() // in memory, this deletes its events
+  const isInMemory = Object.getPrototypeOf(room) === EventBus.prototype // a SQLite bus is a subclass
+  if (room.ended && isInMemory) return room.close() // which deletes its events
   const event = await room.publish({ type: 'user_erased', data: { userId } })
   if (!event || !room.trim) throw new Error('the room has ended, or cannot be trimmed')
   await projections.get(room)?.ready // rejects for an outdated state, which the trim would delete

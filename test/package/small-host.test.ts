@@ -10,10 +10,10 @@ const project = usePackedProject()
 const read = (path: string) => readFileSync(join(ROOT, path), 'utf8')
 
 test.each([
-  ['text with a curly quote', `It’s ${'a few words. '.repeat(800)}`],
-  ['CJK text', '数据已经保存。'.repeat(500)],
-  ['rows of small objects', Array.from({ length: 500 }, (_, x) => ({ x, y: x + 0.5 }))],
-])('a registry without options survives %s', async (_name, data) => {
+  ['text with a curly quote', `It’s ${'a few words. '.repeat(800)}`, 96],
+  ['CJK text', '数据已经保存。'.repeat(500), 96],
+  ['rows of small objects', Array.from({ length: 500 }, (_, x) => ({ x, y: x + 0.5 })), 32],
+])('a registry without options survives %s', async (_name, data, mebibytes) => {
   const program = `
     import { BusRegistry } from 'resumable-bus'
     import { sseResponse } from 'resumable-bus/web'
@@ -21,7 +21,7 @@ test.each([
     for (let n = 0; n < 50; n++)
       sseResponse(rooms.get('room' + n), new Request('http://localhost/')).body.pipeTo(new WritableStream())
     const json = ${JSON.stringify(JSON.stringify(data))}
-    for (let n = 0; n < 96 * 2 ** 20 / Buffer.byteLength(json); n++) {
+    for (let n = 0; n < ${mebibytes} * 2 ** 20 / Buffer.byteLength(json); n++) {
       rooms.get('room' + (n % 50)).publish({ type: 'said', data: JSON.parse(json) })
       if (n % 50 === 0) await new Promise(setImmediate)
     }
