@@ -112,8 +112,8 @@ export interface BusStats {
   /** Events retained for replay. */
   readonly ringEvents: number
   /**
-   * The size of the retained events, in UTF-8 bytes of JSON. It is 0 unless the bus or its registry has a byte limit. A shared bus, or
-   * a SQLite bus under `maxTotalBytes`, counts only the events in memory.
+   * The size of the retained events, in UTF-8 bytes of JSON. It is 0 unless the bus or its registry has a byte limit. A bus on a backend
+   * counts only the events in memory.
    */
   readonly ringBytes: number
   /** One entry per open subscription. */

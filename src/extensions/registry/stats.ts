@@ -23,7 +23,7 @@ export interface BusRegistryStats extends Readonly<Omit<Counters, 'received' | '
   readonly buses: number
   /** Open subscriptions on all buses. */
   readonly subscribers: number
-  /** Retained events. Includes released in-memory buses until they are garbage collected, as does `ringBytes`. */
+  /** Retained events. Includes quiet rooms, and released in-memory buses until they are garbage collected, as does `ringBytes`. */
   readonly ringEvents: number
   /** The sum of the buses' `ringBytes`. */
   readonly ringBytes: number
