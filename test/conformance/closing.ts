@@ -37,6 +37,13 @@ export function closing({ open, busWith }: World): void {
       expect(await rest(subscription)).toEqual([DONE])
     })
 
+    it('ends a replay that was asked for just before', async () => {
+      const bus = await busWith(3)
+      const subscription = bus.subscribe({ lastEventId: 0 })
+      await bus.close()
+      expect(await rest(subscription)).toEqual([1, 2, 3, complete(3, 3), DONE])
+    })
+
     it('twice is once', async () => {
       const { bus } = await open()
       const subscription = bus.subscribe()
