@@ -145,7 +145,7 @@ export function publishing({ open, busWith, has }: World): void {
     it.each(shown(unserialisable))('without a cap, the same where data travels: %s', async (_shown, data) => {
       const { bus } = await open()
       const event = await bus.publish({ type: 'a', data })
-      if (has('any data')) expect(event?.data).toBe(data)
+      if (has('any data')) expect(event?.data).toStrictEqual(data)
       else expect(event).toBeUndefined()
       expect(await publish(bus, 1)).toEqual([has('any data') ? 2 : 1])
     })

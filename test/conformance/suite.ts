@@ -18,8 +18,10 @@ import { aging } from './aging.ts'
 import { asyncContext } from './async-context.ts'
 import { backpressure } from './backpressure.ts'
 import { bytes } from './bytes.ts'
+import { catchingUp } from './catching-up.ts'
 import { closing } from './closing.ts'
 import { conservation } from './conservation.ts'
+import { copies } from './copies.ts'
 import { ending } from './ending.ts'
 import { envelopes } from './envelopes.ts'
 import { ephemeral } from './ephemeral.ts'
@@ -45,11 +47,13 @@ export type { Backend, ConformingBus, Opened, OpenOptions, Trait } from './world
 const parts = {
   publishing,
   envelopes,
+  copies,
   resuming,
   filters,
   ephemeral,
   warnings,
   backpressure,
+  'catching up': catchingUp,
   bytes,
   ending,
   closing,

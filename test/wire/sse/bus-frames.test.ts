@@ -15,13 +15,9 @@ import { onlyEvent, read } from '../../support/http/sse-stream.ts'
 
 /** Data that counts how often it is made JSON. */
 function counted(): { toJSON(): unknown; calls: number } {
-  return {
-    calls: 0,
-    toJSON() {
-      this.calls++
-      return { calls: this.calls }
-    },
-  }
+  // Not `this`, which is a copy once it is published.
+  const data = { calls: 0, toJSON: () => ({ calls: ++data.calls }) }
+  return data
 }
 
 /** What is ready now. */
