@@ -1,4 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { Buffer } from 'node:buffer'
 import { expect, onTestFinished, vi } from 'vitest'
 import type { LogBusOptions } from '../../src/backends/log/index.ts'
 import type { Node } from '../support/log/shared-bus.ts'
@@ -19,7 +20,7 @@ export async function expectFinishedTrace(
   const spy = vi
     .spyOn(prototype as Record<string, (...args: unknown[]) => unknown>, method)
     .mockImplementation(function (this: unknown, ...args) {
-      ;(trace.getStore() ?? untraced).push(JSON.stringify(args))
+      ;(trace.getStore() ?? untraced).push(JSON.stringify(args, withText))
       return send.apply(this, args)
     })
   onTestFinished(() => spy.mockRestore())
@@ -36,4 +37,8 @@ export async function expectFinishedTrace(
     30_000,
   )
   expect(traced).toEqual([])
+}
+
+function withText(_key: string, value: { type?: string; data: number[] } | null): unknown {
+  return value?.type === 'Buffer' ? Buffer.from(value.data).toString() : value
 }
