@@ -98,6 +98,14 @@ export function projections(world: World): void {
       expect([await failOn(bus), await failOn(await reopen())]).toMatchObject([stored, stored])
     })
 
+    it('keeps that state from a trim, unless that is forced', async () => {
+      const { bus } = await outrun()
+      await expect(trim(bus, 3000)).rejects.toMatchObject({ code: 'projection_behind', names: ['ids'] })
+      expect(await failOn(bus)).toMatchObject({ value: range(1, 7), lastEventId: 7 })
+      await trim(bus, 3000, true)
+      expect(await failOn(bus)).toMatchObject({ value: [], lastEventId: 0 })
+    })
+
     it.each([
       ['damaged', '{', 7],
       ['ahead of the log', '[1]', 5000],

@@ -1,12 +1,9 @@
 /*
  * Uses a bus on each backend under a tracer that exports to memory, and prints the export.
  *
- *   node tracers-app.cjs <stream | static | opentelemetry> <advised | control> <Redis URL> <PostgreSQL URL>
+ *   node tracers-app.cjs <stream | static | opentelemetry> <Redis URL> <PostgreSQL URL>
  */
-const { readFileSync } = require('node:fs')
-
-const [tracerName, mode, redisUrl, postgresUrl] = process.argv.slice(2)
-const isAdvised = mode === 'advised'
+const [tracerName, redisUrl, postgresUrl] = process.argv.slice(2)
 
 function startSentry(traceLifecycle) {
   const Sentry = require('@sentry/node')
@@ -15,16 +12,12 @@ function startSentry(traceLifecycle) {
     sent.push(envelope)
     return {}
   }
-  const init = (options) =>
-    Sentry.init({
-      dsn: `http://key@${new URL(redisUrl).host}/1`, // required, but this transport never connects
-      transport: () => ({ send, flush: async () => true }),
-      tracesSampleRate: 1,
-      traceLifecycle,
-      ...options,
-    })
-  if (isAdvised) new Function('require', readFileSync('sentry.cjs', 'utf8'))(() => ({ init }))
-  else init()
+  Sentry.init({
+    dsn: `http://key@${new URL(redisUrl).host}/1`, // required, but this transport never connects
+    transport: () => ({ send, flush: async () => true }),
+    tracesSampleRate: 1,
+    traceLifecycle,
+  })
   return {
     inSpan: (run) => Sentry.startSpan({ name: 'request' }, run),
     exported: () => Sentry.flush().then(() => sent),
@@ -45,13 +38,7 @@ function startOpenTelemetry() {
     },
     async shutdown() {},
   }
-  const instrumentations = isAdvised
-    ? [...require('./instrumentations.cjs').instrumentations, new PgInstrumentation()]
-    : [
-        new RedisInstrumentation(),
-        new IORedisInstrumentation(),
-        new PgInstrumentation({ enhancedDatabaseReporting: true }),
-      ]
+  const instrumentations = [new RedisInstrumentation(), new IORedisInstrumentation(), new PgInstrumentation()]
   Object.assign(process.env, { OTEL_LOGS_EXPORTER: 'none', OTEL_METRICS_EXPORTER: 'none' })
   const sdk = new NodeSDK({ autoDetectResources: false, traceExporter, instrumentations })
   sdk.start()
@@ -85,11 +72,21 @@ async function use(name) {
     load: () => null,
   }).ready
   bus.publishEphemeral({ type: 'typing', data: `private-ephemeral-${name}` })
-  await bus.publish({ type: 'said', data: `private-event-${name}` })
+  await bus.publish(
+    { type: 'said', data: `private-event-${name}` },
+    { idempotencyKey: `private-key-${name}` },
+  )
   await bus.close()
 }
 
+async function runOwnScripts() {
+  const client = await createClient({ url: redisUrl }).connect()
+  await client.eval('return 1', { arguments: ['private-control-redis'] })
+  await new Redis(redisUrl).eval('return 1', 0, 'private-control-ioredis')
+}
+
 async function main() {
+  await tracer.inSpan(runOwnScripts)
   for (const name of Object.keys(open)) await tracer.inSpan(() => use(name))
   process.stdout.write(JSON.stringify(await tracer.exported()), () => process.exit())
 }

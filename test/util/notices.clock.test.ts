@@ -146,6 +146,6 @@ test('a stored state without load on a default ring is announced once per proces
   await project({})
   await vi.advanceTimersByTimeAsync(120_000)
   await project({})
-  expect(printed).toEqual([expect.stringMatching(/at most 9000 events.*Set the same ringSize.*pass a load/)])
+  expect(printed).toEqual([expect.stringMatching(/at most 9000 events.*Set a ringSize.*pass a load/)])
   expect(onDiagnostic).not.toHaveBeenCalled()
 })

@@ -136,7 +136,7 @@ describe('a stored state', () => {
     expect(file.notes()).toEqual([4])
   })
 
-  test('that is unusable already is deleted without force', () => {
+  test('that is outdated is deleted only with force', () => {
     const file = TestFile.forTest()
     const bus = file.open({ ringSize: 1 })
     const last = createProjection(bus, { initial: '', reduce: (_, { data }) => `${data}`, storeAs: 'last' })
@@ -146,7 +146,8 @@ describe('a stored state', () => {
       publishNotes(bus, n)
       expect(bus.lastEventId).toBe(n)
     }
-    bus.trim()
+    expect(() => bus.trim()).toThrow(expect.objectContaining({ code: 'projection_behind' }))
+    bus.trim(5, { force: true })
     expect(file.notes()).toEqual([])
   })
 })

@@ -310,6 +310,41 @@ describe('`save`', () => {
     projection.close()
   })
 
+  describe('that succeeds after its timeout', () => {
+    async function overtaken() {
+      const clock = fakeClock()
+      const bus = new EventBus({ onDiagnostic() {} })
+      const { copies, load, save } = stored()
+      let finishFirst: (() => void) | undefined
+      const saveSlowly = (copy: Snapshot<number[]>) =>
+        finishFirst ? save(copy) : new Promise((resolve) => (finishFirst = () => resolve(save(copy))))
+      const projection = createProjection(bus, { ...ids, load, save: saveSlowly })
+      await projection.ready
+      publishNotes(bus, 1)
+      await clock.pass(2000)
+      publishNotes(bus, 1)
+      await clock.pass(70_000)
+      async function finish() {
+        finishFirst?.()
+        await clock.pass(120_000)
+        return copies.map(({ lastEventId }) => lastEventId)
+      }
+      return { projection, finish }
+    }
+
+    it('is followed by the newer state', async () => {
+      const { projection, finish } = await overtaken()
+      expect(await finish()).toEqual([2, 1, 2])
+      projection.close()
+    })
+
+    it('is not once the projection is closed, since a successor may have saved', async () => {
+      const { projection, finish } = await overtaken()
+      projection.close()
+      expect(await finish()).toEqual([2, 1])
+    })
+  })
+
   it('gets a large state less often, since its JSON blocks the process', async () => {
     const clock = fakeClock()
     const bus = makeBus()
