@@ -72,7 +72,11 @@ describeOnRedis('tenants behind a Proxy on Redis', () => {
           await server.call('ACL', 'SETUSER', 'app', 'reset', 'on', `>${password}`, '~*', '&*', '+@all')
         return create({ username: 'app', password })
       }
-      const { proxy, request } = tenantApp<RedisClient>('binds')
+      // Outside a request, the Proxy leads to another user, whose login would succeed.
+      const { proxy, request } = tenantApp<RedisClient>(
+        'binds',
+        create({ username: 'default', password: 'any' }),
+      )
       const { bus } = await request(await rotate('old'), () =>
         node('', { client: proxy, timeoutMs: TOLERANT_TIMEOUT_MS }),
       )

@@ -307,7 +307,7 @@ describeWithDatabases('an event in a transaction', (databases) => {
       const event = await bus.publish(input)
       const closed = (await node(url, { key })).bus
       await closed.close()
-      await closed.publishIn(poolOf(url), input)
+      await closed.publishIn(await clientOf(url), input)
       await heard(follower, 2)
       expect(JSON.stringify(follower.events[1])).toBe(JSON.stringify({ ...event, id: 2 }))
     })
