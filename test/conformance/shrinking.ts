@@ -77,10 +77,10 @@ export function shrinkingRules(create: () => Promise<StoredLog>, { isShared = tr
     expect(await countStored()).toSatisfy(isBetween(40, BATCH + 50))
   })
 
-  it('prefers its own byte limit', async () => {
+  it.each([10_000_000, Infinity])('prefers its own byte limit of %d', async (maxRingBytes) => {
     const { visit, countStored } = await setUp()
     await visit(LARGE_IN_BYTES, 1)
-    await visit({ maxRingBytes: 10_000_000 }, 3 * BATCH, KILOBYTE)
+    await visit({ maxRingBytes }, 3 * BATCH, KILOBYTE)
     expect(await countStored()).toBe(1 + 3 * BATCH)
   })
 
