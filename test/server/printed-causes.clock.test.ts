@@ -112,7 +112,7 @@ describe('resumable', () => {
     const nameOf = Object.assign(async (request: Request) => nameIn(await request.json()), {
       toString: () => `${nameIn}`,
     })
-    const route = resumable(respond, { nameOf })
+    const route = resumable(respond, { ownerOf: () => 'ann', nameOf })
     const response = await route(new Request(keyed(), { method: 'POST', body }))
     expect([response.status, printed]).toEqual([400, shown ? [expect.stringContaining(shown)] : []])
     expect(printed.join()).not.toContain('secret')

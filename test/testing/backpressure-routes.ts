@@ -101,7 +101,7 @@ export const loop =
 export async function verdictOf(factory: Factory, parameters: EndpointParameters): Promise<string> {
   const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})
   try {
-    await checkEndpoint(factory, { seed: 1, numRuns: 1, timeout: 10_000, ...parameters })
+    await checkEndpoint(factory, { seed: 1, numRuns: 1, timeout: 10_000, strict: false, ...parameters })
     return warn.mock.calls.join('\n') || 'passed'
   } catch (error) {
     const { code, message } = error as { code: string; message: string }

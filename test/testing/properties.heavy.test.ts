@@ -98,9 +98,11 @@ describe('the default number of runs catches', () => {
 
 describe('a correct subject passes:', () => {
   const parameters = { ...seeded, ...runs(100) }
+  /** These routes send a new client no cursor. */
+  const lenient = { ...parameters, state: counter, strict: false }
   const isEven = ({ id }: BusEvent) => id % 2 === 0
 
-  test('the hand-written endpoint', () => checkEndpoint(endpointWith(), { ...parameters, state: counter }))
+  test('the hand-written endpoint', () => checkEndpoint(endpointWith(), lenient))
   test('the hand-written consumer', () => checkConsumer({ ...texts, consume: consumerWith() }, parameters))
   test('the wrapped bus', () => checkBus(busWith(), parameters))
   test('connectBus', () => checkConsumer({ ...texts, consume: readWithConnectBus }, parameters))
@@ -108,7 +110,6 @@ describe('a correct subject passes:', () => {
   test.each<[string, (bus: EventBus) => SseStreamOptions]>([
     ['its defaults', () => ({})],
     ['from', () => ({ from: 'earliest' })],
-    ['numeric IDs and bare payloads', () => ({ cursor: 'id', data: 'payload', cursorBlocks: false })],
     ['a projection', (bus) => ({ snapshot: createProjection(bus, counter) })],
     [
       'a view',
@@ -127,6 +128,11 @@ describe('a correct subject passes:', () => {
       { ...parameters, state: counter },
     ),
   )
+
+  test('sseResponse with numeric IDs and bare payloads', () => {
+    const options = { cursor: 'id', data: 'payload', cursorBlocks: false } as const
+    return checkEndpoint((bus) => (request) => sseResponse(bus, request, options), lenient)
+  })
 
   test('sseResponse with a filter and custom events', () =>
     checkEndpoint((bus) => (request) => sseResponse(bus, request, { filter: isEven }), {

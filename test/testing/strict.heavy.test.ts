@@ -15,7 +15,7 @@ import { counter } from './subjects.ts'
 
 vi.setConfig({ testTimeout: PROPERTY_TIMEOUT })
 
-const lenient = { ...runs(10), timeout: 10_000 }
+const lenient = { ...runs(10), timeout: 10_000, strict: false }
 const strict = { ...lenient, strict: true }
 /** For bugs that show as something that never comes, for which a check waits half of this. */
 const impatient = { ...strict, numRuns: 1, timeout: 3000 }

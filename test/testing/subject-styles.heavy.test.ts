@@ -12,6 +12,8 @@ import { busWith, endpointWith, texts } from './subjects.ts'
 vi.setConfig({ testTimeout: PROPERTY_TIMEOUT })
 
 const seeded = { seed: 1, timeout: 10_000 }
+/** For routes that send a new client no cursor. */
+const lenient = { ...seeded, strict: false }
 const sse = { headers: { 'content-type': 'text/event-stream' } }
 
 // The first three spend most of their time waiting for timers of the checks.
@@ -27,7 +29,7 @@ test.concurrent('a Hono route that subscribes late and never ends its response p
           await new Promise(() => {})
         }),
       ).fetch,
-    seeded,
+    lenient,
   ))
 
 test.concurrent('EventSource passes through disconnects', () =>
@@ -131,7 +133,7 @@ test('a route that disconnects by failing its body passes', () =>
       }
       return new Response(new ReadableStream({ pull }, { highWaterMark: 0 }), sse)
     },
-    seeded,
+    lenient,
   ))
 
 test('a route that writes frames without formatting them is told so', async () => {
@@ -146,9 +148,9 @@ test.each([
 ])('the misspelled parameter %s logs a warning', async (name, intended) => {
   const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})
   onTestFinished(() => warn.mockRestore())
-  await checkEndpoint(endpointWith(), { ...seeded, numRuns: 1, [name]: 1 })
+  await checkEndpoint(endpointWith(), { ...lenient, numRuns: 1, [name]: 1 })
   expect(warn.mock.calls).toEqual([[expect.stringContaining(`Did you mean "${intended}"?`)]])
 })
 
 test('an infinite timeout never expires', () =>
-  checkEndpoint(endpointWith(), { ...seeded, timeout: Infinity }))
+  checkEndpoint(endpointWith(), { ...lenient, timeout: Infinity }))

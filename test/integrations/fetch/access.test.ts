@@ -13,10 +13,10 @@ function counting() {
 
 describe('without ownerOf', () => {
   test.each(['authorization', 'cookie', 'x-api-key', 'x-auth-token', 'x-forwarded-user'])(
-    'a key, a run id and a name are useless without the same %s',
+    'a key and a run id are useless without the same %s',
     async (header) => {
       const { calls, handler } = scripted()
-      const route = resumable(handler, { nameOf: () => 'chat' })
+      const route = resumable(handler)
       const first = await route(keyed({ [header]: 'ann', ...command('start') }))
       for (const stranger of [{ [header]: 'bob' }, {}]) {
         expect(await outcome(route(keyed(stranger)))).toBe('422 key_reused')
@@ -27,20 +27,18 @@ describe('without ownerOf', () => {
           command('stop', OTHER_MARK, first),
         ]) {
           expect(await outcome(route(keyed({ ...stranger, ...more })))).toBe('404 run_unknown')
-          expect(await outcome(route.replay(keyed({ ...stranger, ...more }), 'chat'))).toBe('404 run_unknown')
+          expect((await route.replay(keyed({ ...stranger, ...more }), 'chat')).status).not.toBe(200)
         }
       }
       expect((await route(keyed({ [header]: 'ann', 'x-csrf-token': 'new' }))).status).toBe(200)
-      expect((await route.replay(keyed({ [header]: 'ann' }), 'chat')).status).toBe(200)
       expect(calls.map(({ request }) => request.signal.aborted)).toEqual([false])
     },
   )
 
-  test('a name is useless without the same token in the query', async () => {
-    const route = resumable(scripted().handler, { nameOf: () => 'chat' })
-    await route(keyed({}, null, 'http://host/chat?model=large&access_token=ann'))
-    expect((await route.replay(new Request('http://host/?access_token=bob'), 'chat')).status).toBe(404)
-    expect((await route.replay(new Request('http://host/?access_token=ann'), 'chat')).status).toBe(200)
+  test('nameOf is refused, since a name is easy to guess', () => {
+    expect(() => resumable(counting(), { nameOf: () => 'chat' })).toThrow(
+      expect.objectContaining({ code: 'invalid_argument', message: expect.stringContaining('ownerOf') }),
+    )
   })
 
   test('the starter retries and resumes with a renewed token', async () => {
@@ -95,7 +93,10 @@ describe.each([undefined, null, ''])('callers for whom ownerOf returns %j', (not
 })
 
 test('Set-Cookie goes to the starter and its retry, never to a resume or replay', async () => {
-  const route = resumable(scripted({ headers: { 'set-cookie': 'a=1' } }).handler, { nameOf: () => 'chat' })
+  const route = resumable(scripted({ headers: { 'set-cookie': 'a=1' } }).handler, {
+    ownerOf: (request: Request) => request.headers.get('cookie') ?? 'guest',
+    nameOf: () => 'chat',
+  })
   const first = await route(keyed(command('start')))
   const later = await Promise.all([
     route(keyed(command('start'))),
@@ -153,7 +154,11 @@ describe('a key', () => {
 })
 
 test('a run id is valid only for its own run and name', async () => {
-  const start = () => resumable(counting(), { nameOf: () => 'chat' })
+  const start = () =>
+    resumable(counting(), {
+      ownerOf: (request: Request) => request.headers.get('cookie') ?? 'guest',
+      nameOf: () => 'chat',
+    })
   const [before, restarted] = [start(), start()]
   const resume = command('resume', MARK, await before(keyed(command('start'))))
   await restarted(keyed(command('start')))
@@ -163,7 +168,10 @@ test('a run id is valid only for its own run and name', async () => {
 })
 
 test('arbitrary run headers get a response or a coded error, and never the run of another caller', async () => {
-  const route = resumable((request) => new Response(request.headers.get('cookie')), { nameOf: () => 'chat' })
+  const route = resumable((request) => new Response(request.headers.get('cookie')), {
+    ownerOf: (request: Request) => request.headers.get('cookie') ?? 'guest',
+    nameOf: () => 'chat',
+  })
   const first = await route(keyed({ cookie: 'ann', ...command('start') }))
   const either = (...values: string[]) =>
     fc.oneof(fc.string(), { arbitrary: fc.constantFrom(...values), weight: 4 })
@@ -195,9 +203,29 @@ test('arbitrary run headers get a response or a coded error, and never the run o
 test('a misspelled option warns once, and an unrelated one does not', () => {
   const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})
   onTestFinished(() => warn.mockRestore())
-  for (const name of ['ownerof', 'ownerof', 'owner', 'onwerOf', 'colour'])
+  for (const name of ['nameof', 'nameof', 'name', 'nmaeOf', 'colour'])
     resumable(counting(), { [name]: () => '' })
   expect(warn.mock.calls).toEqual(
-    ['ownerof', 'owner', 'onwerOf'].map((name) => [expect.stringMatching(`"${name}".*"ownerOf"`)]),
+    ['nameof', 'name', 'nmaeOf'].map((name) => [expect.stringMatching(`"${name}".*"nameOf"`)]),
   )
+})
+
+describe('a lookup by key after a gateway error', () => {
+  async function answered() {
+    const route = resumable(counting(), { ownerOf: () => 'ann' })
+    await outcome(route(keyed(command('start'), 'old prompt')))
+    return route
+  }
+
+  test('finds the run of its own call', async () => {
+    const route = await answered()
+    expect(await outcome(route(keyed(command('resume'))))).toBe('200 run 1')
+  })
+
+  test('does not find that of another call, so that its repeat shows whether the body is the same', async () => {
+    const route = await answered()
+    expect(await outcome(route(keyed(command('resume', OTHER_MARK))))).toBe('404 run_unknown')
+    expect(await outcome(route(keyed(command('start', OTHER_MARK), 'new prompt')))).toBe('422 key_reused')
+    expect(await outcome(route(keyed(command('start', OTHER_MARK), 'old prompt')))).toBe('200 run 1')
+  })
 })

@@ -345,7 +345,7 @@ test.each([
 })
 
 test('a name is not forgotten because others are asked for that were never given', async () => {
-  const wrapped = resumable(scripted().handler, { nameOf: () => 'chat' })
+  const wrapped = resumable(scripted().handler, { ownerOf: () => 'ann', nameOf: () => 'chat' })
   await wrapped(keyed())
   for (let other = 0; other < 10_000; other++) await wrapped.replay(new Request(URL), `${other}`)
   expect((await wrapped.replay(keyed(), 'chat')).status).toBe(200)
@@ -354,7 +354,12 @@ test('a name is not forgotten because others are asked for that were never given
 test('a route keeps nothing of failed uploads, stops, paused runs and drains', async () => {
   const respond = () => new Response(streamOf(['one', 'two', 'three']))
   const limits = { maxBytes: 1, keepMs: 2000, maxDurationMs: 600_000 }
-  const shared = resumable(respond, { ...limits, open: () => new EventBus(), nameOf: () => 'chat' })
+  const shared = resumable(respond, {
+    ...limits,
+    open: () => new EventBus(),
+    ownerOf: () => 'ann',
+    nameOf: () => 'chat',
+  })
   const local = resumable(respond, { ...limits, keepMs: 600_000, maxTotalBytes: 8192 })
   async function act(round: number) {
     const key = { 'idempotency-key': `${round}` }

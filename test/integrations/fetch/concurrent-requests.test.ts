@@ -65,7 +65,10 @@ test('a new connection ends the earlier one of its own call, and no other', asyn
 
 test("a name gives each caller's newest run in progress from its start, whatever the range", async () => {
   const { calls, handler } = scripted()
-  const route = resumable(handler, { nameOf: () => 'chat' })
+  const route = resumable(handler, {
+    ownerOf: (request: Request) => request.headers.get('cookie') ?? 'guest',
+    nameOf: () => 'chat',
+  })
   for (const cookie of ['ann', 'ann', 'bob'])
     await route(keyed({ cookie, 'idempotency-key': `${calls.length}` }))
   await route.stop(keyed({ cookie: 'ann' }), 'chat')

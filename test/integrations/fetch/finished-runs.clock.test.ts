@@ -47,7 +47,7 @@ function backend() {
 test('a finished run closes its buses, and is replayed here and elsewhere', async () => {
   const { open, countOpen } = backend()
   const handler = vi.fn(() => new Response('text'))
-  const start = () => resumable(handler, { open, nameOf: () => 'chat' })
+  const start = () => resumable(handler, { open, ownerOf: () => 'ann', nameOf: () => 'chat' })
   const here = start()
   for (const route of [here, here, start()]) {
     expect(await outcome(route(keyed()))).toBe('200 text')

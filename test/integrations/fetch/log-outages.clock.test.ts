@@ -59,7 +59,7 @@ test.each([0, 10_000])(
 test('the process of a run still replays and stops it during an outage', async () => {
   const log = backend()
   const { calls, handler } = scripted()
-  const route = resumable(handler, { open: log.open, nameOf: () => 'chat' })
+  const route = resumable(handler, { open: log.open, ownerOf: () => 'ann', nameOf: () => 'chat' })
   await route(keyed())
   log.isDown = true
   calls[0]?.write('text')
@@ -262,7 +262,7 @@ test('failOpen does not call a handler again that has thrown', async () => {
 test('the logs of a name stay open, and so do not expire, until the run has finished', async () => {
   const log = backend()
   const { calls, handler } = scripted()
-  await resumable(handler, { open: log.open, nameOf: () => 'chat' })(keyed())
+  await resumable(handler, { open: log.open, ownerOf: () => 'ann', nameOf: () => 'chat' })(keyed())
   await vi.advanceTimersByTimeAsync(60_000)
   expect(log.openLogs).toHaveLength(2)
   calls[0]?.end()
@@ -273,7 +273,7 @@ test('the logs of a name stay open, and so do not expire, until the run has fini
 test('a log holds no credential, key, name or cookie', async () => {
   const log = backend()
   const handler = () => new Response('text', { headers: { 'set-cookie': 'PRIVATE' } })
-  const route = resumable(handler, { open: log.open, nameOf: () => 'PRIVATE' })
+  const route = resumable(handler, { open: log.open, ownerOf: () => 'ann', nameOf: () => 'PRIVATE' })
   expect(await outcome(route(keyed({ cookie: 'PRIVATE', 'idempotency-key': 'PRIVATE' })))).toBe('200 text')
   expect(JSON.stringify(log.stored)).not.toContain('PRIVATE')
 })

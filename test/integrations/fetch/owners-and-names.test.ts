@@ -66,7 +66,7 @@ test('an owner that is an object is refused, since different ones can have the s
 describe('a name', () => {
   test('gives the newest answer under way, from its start, and 204 where there is none', async () => {
     const { calls, handler } = scripted()
-    const wrapped = resumable(handler, { nameOf: () => 'chat' })
+    const wrapped = resumable(handler, { ownerOf: () => 'ann', nameOf: () => 'chat' })
     const { fetch } = fetchWire((request) =>
       request.method === 'GET' ? wrapped.replay(request, 'chat') : wrapped(request),
     )
@@ -89,7 +89,10 @@ describe('a name', () => {
 
   test('may be a number in the body, and is text in the URL that asks for it', async () => {
     const { calls, handler } = scripted()
-    const wrapped = resumable(handler, { nameOf: async (request) => (await request.json()).id })
+    const wrapped = resumable(handler, {
+      ownerOf: () => 'ann',
+      nameOf: async (request) => (await request.json()).id,
+    })
     await wrapped(ask('ann', {}, '{"id":7}'))
     expect((await wrapped.replay(ask('ann'), '7')).status).toBe(200)
     for (const body of ['{"id":{}}', '{', 'null', '']) {
@@ -101,7 +104,7 @@ describe('a name', () => {
 
   test('that was joined goes on in its own run, not in a newer one', async () => {
     const { calls, handler } = scripted()
-    const wrapped = resumable(handler, { nameOf: () => 'chat' })
+    const wrapped = resumable(handler, { ownerOf: () => 'ann', nameOf: () => 'chat' })
     let cutAt = Infinity
     const { fetch } = fetchWire(
       (request) => (request.method === 'GET' ? wrapped.replay(request, 'chat') : wrapped(request)),

@@ -10,7 +10,11 @@ test('refused and unknown requests evict neither responses nor names', async () 
       if (!request.headers.has('cookie')) return new Response(null, { status: 401 })
       return new Response((await request.text()) === 'running' ? new ReadableStream() : 'done')
     },
-    { maxTotalBytes: 40_000, nameOf: (request) => request.text() },
+    {
+      maxTotalBytes: 40_000,
+      ownerOf: (request: Request) => request.headers.get('cookie') ?? 'guest',
+      nameOf: (request) => request.text(),
+    },
   )
   const ann = (name: string) => keyed({ cookie: 'ann', 'idempotency-key': name }, name)
   await route(ann('running'))

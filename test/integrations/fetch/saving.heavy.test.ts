@@ -56,7 +56,7 @@ function chat(words: string[], ends: boolean) {
       })
       return createUIMessageStreamResponse({ stream })
     },
-    { nameOf: () => 'chat' },
+    { ownerOf: () => 'ann', nameOf: () => 'chat' },
   )
   const ask = () =>
     answer(new Request('http://host/', { method: 'POST', headers: { 'idempotency-key': 'k' }, body: '{}' }))

@@ -85,7 +85,7 @@ test('a log that refuses the name of an answer is closed all the same', async ()
     return log
   }
   const { handler } = scripted()
-  const wrapped = resumable(handler, { open, nameOf: () => 'chat' })
+  const wrapped = resumable(handler, { open, ownerOf: () => 'ann', nameOf: () => 'chat' })
   await wrapped(new Request('http://host/answer', { method: 'POST', headers: KEY })).catch(() => {})
   expect(refusing.map(({ closed }) => closed)).toEqual([true, true])
   await wrapped.drain(0)

@@ -232,7 +232,7 @@ test('a run that is stopped before it is listed by name never calls the handler'
 })
 
 test('a stop by name spares a run that has reused the key under another name', async () => {
-  const { start, other, calls } = cluster({ nameOf: (request) => request.text() })
+  const { start, other, calls } = cluster({ ownerOf: () => 'ann', nameOf: (request) => request.text() })
   const refusing = start({}, () => new Response(null, { status: 429 }))
   refusing.fault = only('ended', down)
   await refusing.route(keyed({}, 'first'))

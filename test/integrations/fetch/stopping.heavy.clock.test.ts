@@ -133,7 +133,7 @@ describe('a run is stopped', () => {
   })
 
   test('and tells those who read it elsewhere', async () => {
-    const { calls, client, wrapped } = scene({ nameOf: () => 'chat' })
+    const { calls, client, wrapped } = scene({ ownerOf: () => 'ann', nameOf: () => 'chat' })
     const own = textReader(await client(URL, POST))
     const other = textReader(await client(URL))
     calls[0]?.write('half')
@@ -168,7 +168,7 @@ describe('a run goes on', () => {
   })
 
   test('where the same client reads it again in the same moment, and ends where it does not', async () => {
-    const { calls, client } = scene({ nameOf: () => 'chat' })
+    const { calls, client } = scene({ ownerOf: () => 'ann', nameOf: () => 'chat' })
     await client(URL, POST)
     const first = new AbortController()
     const again = new AbortController()

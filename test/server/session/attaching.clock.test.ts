@@ -8,7 +8,7 @@ describe('attaching with a cursor', () => {
   it('replays what is behind it, each event once with its id, and says when it is complete', async () => {
     const scene = new Scene()
     await scene.publish(3)
-    const transport = await scene.attach({ lastEventId: 1 })
+    const transport = await scene.attach({ lastEventId: 1, epoch: scene.bus.epoch })
     await scene.publish(1)
     expect(transport.messages.map(({ id }) => id)).toEqual([2, 3, undefined, 4])
     expect(transport.shown).toEqual([2, 3, 'replay_complete', 4])
@@ -20,6 +20,28 @@ describe('attaching with a cursor', () => {
     await scene.publish(4)
     await scene.drop(first)
     expect((await scene.attach({ lastEventId: 2 })).shown).toEqual([3, 4, 'replay_complete'])
+  })
+
+  it('without an epoch is from before a restart if no session of the bus has sent it', async () => {
+    const scene = new Scene()
+    await scene.publish(3)
+    const transport = await scene.attach({ lastEventId: 2 })
+    expect(transport.shown).toEqual(['state_resync_required', 1, 2, 3, 'replay_complete'])
+  })
+
+  it('without an epoch is a position if an earlier session of the bus has sent it', async () => {
+    const earlier = new Scene()
+    await earlier.attach()
+    await earlier.publish(3)
+    earlier.session.close()
+    const transport = await new Scene({ bus: earlier.bus }).attach({ lastEventId: 2 })
+    expect(transport.shown).toEqual([3, 'replay_complete'])
+  })
+
+  it('without an epoch is a position if the application skips to the newest event', async () => {
+    const scene = new Scene()
+    await scene.publish(3)
+    expect((await scene.attach({ lastEventId: 3 })).shown).toEqual(['replay_complete'])
   })
 
   it('is told once of what has left the ring', async () => {

@@ -294,7 +294,7 @@ it.each([
   const scene = new Scene({ bus })
   await scene.attach()
   bus[lose]()
-  await pass(10_000)
+  await pass(60_000)
   expect(scene.hooks).toEqual(['detach', 'expire', 'close expired'])
 })
 

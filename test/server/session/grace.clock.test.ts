@@ -50,7 +50,7 @@ describe('the grace', () => {
     await scene.drop(await scene.attach())
     const { signal } = scene.session
     expect(scene.session.state).toBe('detached')
-    await scene.stays(10_000)
+    await scene.stays(60_000)
     expect(scene.session.state).toBe('closed')
     expect(signal.aborted).toBe(true)
     expect(signal.reason).toMatchObject({ name: 'AbortError', code: 'expired' })

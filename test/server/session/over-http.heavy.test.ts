@@ -45,7 +45,7 @@ describe('a session over HTTP', () => {
   it('takes the cursor of the header, with or without the epoch', async () => {
     const { bus, server } = await sessionServer()
     publish(bus, 3)
-    for (const cursor of ['1', `${bus.epoch}:1`]) {
+    for (const cursor of [`${bus.epoch}:1`, '1']) {
       const client = await server.open(resuming(cursor))
       await heard(client, (t) => t.ids.length === 2)
       expect(client.transcript.ids).toEqual([2, 3])

@@ -71,7 +71,7 @@ describe('a reply', () => {
     await scene.reply('R2', 'R3')
     await scene.publish(1)
     await scene.reply('R4')
-    const transport = await scene.attach({ lastEventId: 1 })
+    const transport = await scene.attach({ lastEventId: 1, epoch: scene.bus.epoch })
     expect(transport.shown).toEqual([2, 'R1', 3, 'R2', 'R3', 4, 'replay_complete', 'R4'])
   })
 
@@ -79,7 +79,11 @@ describe('a reply', () => {
     const scene = new Scene()
     await scene.reply('R')
     await scene.publish(3)
-    expect((await scene.attach({ lastEventId: 2 })).shown).toEqual(['R', 3, 'replay_complete'])
+    expect((await scene.attach({ lastEventId: 2, epoch: scene.bus.epoch })).shown).toEqual([
+      'R',
+      3,
+      'replay_complete',
+    ])
   })
 
   it('keeps its place each time that a replay is cut', async () => {

@@ -36,7 +36,7 @@ const answer = resumable(
     })
     return new Response(body, { status: 201, headers: { 'x-process': `${process.pid}` } })
   },
-  { open, nameOf: () => 'chat' },
+  { open, ownerOf: () => 'ann', nameOf: () => 'chat' },
 )
 
 const server = createServer(
