@@ -93,7 +93,7 @@ describeInBrowser('useChat', () => {
       },
       3000,
       6,
-      { nameOf: () => 'chat' },
+      { ownerOf: () => 'ada', nameOf: () => 'chat' },
     )
     const context = await browser.newContext()
     onTestFinished(() => context.close())

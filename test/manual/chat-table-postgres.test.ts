@@ -1,11 +1,12 @@
-/** The AI SDK recipe with `chat-table.ts`, on two pools that share only the database. */
+/** The AI SDK and TanStack AI recipes with `chat-table.ts`, on two pools that share only the database. */
 
 import type { UIMessage } from 'ai'
 import { expect, test } from 'vitest'
-import { evaluate, recipeFile } from '../support/manual/printed.ts'
+import { evaluate, printedSql, recipeFile } from '../support/manual/printed.ts'
 import { describeWithDatabases, poolOf, sql } from '../support/postgres/bus.ts'
 import { until } from '../support/until.ts'
-import { type Change, chatServer, textOf } from './chat-recipe.ts'
+import { chatServer, textOf } from './chat-recipe.ts'
+import { tanstackServer } from './tanstack-recipe.ts'
 
 const RECIPE = recipeFile('ai-sdk/chat-table.ts')
 const nameOf = (id: string) => JSON.stringify(['ada', id])
@@ -14,7 +15,7 @@ function tableAt(url: string) {
   const Pool = new Proxy(class {}, { construct: () => poolOf(url) })
   return evaluate<{
     load(name: string): Promise<UIMessage[]>
-    update(name: string, change: Change): Promise<void>
+    update<Item>(name: string, change: (saved: Item[]) => Item[]): Promise<void>
   }>(RECIPE, { pg: { Pool } })
 }
 
@@ -49,5 +50,21 @@ describeWithDatabases('chat-table.ts', (databases) => {
     release()
     await asked
     expect(await sql(url, 'select name from chats')).toEqual([])
+  })
+
+  test('runs a tool of TanStack AI once if tabs on two processes approve it at once', async () => {
+    const url = await databases.create()
+    await sql(url, printedSql('integrations/ai-sdk.md', 'create table chats'))
+    const server = await tanstackServer([tableAt(url), tableAt(url)])
+    await (await server.openTab()).ask('Q1 pay')
+    const tabs = await Promise.all([0, 1, 0, 1].map((process) => server.openTab(process)))
+    let waiting = 0
+    server.beforeWrite = async () => {
+      waiting++
+      await until(() => waiting >= tabs.length)
+    }
+    for (const { answer } of tabs) answer(true)
+    await Promise.all(tabs.map(({ settled }) => settled()))
+    expect([server.payments, await server.reloaded()]).toEqual([['ann 7'], 'Q1 pay | A1 | Done'])
   })
 })

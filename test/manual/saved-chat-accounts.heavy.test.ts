@@ -1,0 +1,79 @@
+/** What the AI SDK recipes save when another user logs in while a tab stays open. */
+
+import { Chat } from '@ai-sdk/react'
+import * as ai from 'ai'
+import { describe, expect, test } from 'vitest'
+import * as fetchModule from '../../src/integrations/fetch/index.ts'
+import { serveFetch } from '../support/fetch/server.ts'
+import { evaluate, recipeFile } from '../support/manual/printed.ts'
+import { type Change, chatServer, textOf } from './chat-recipe.ts'
+
+/** `chat.tsx` without its React code. */
+const CLIENT = `${recipeFile('ai-sdk/chat.tsx').split('/** Joins the chat')[0]}`
+
+async function start() {
+  const rows = new Map<string, ai.UIMessage[]>()
+  const saved = (user: string) => rows.get(JSON.stringify([user, 'c'])) ?? []
+  const update = async (name: string, change: Change) => void rows.set(name, change(rows.get(name) ?? []))
+  const route = chatServer().startProcess({ update })
+  const login = { user: 'ann' }
+  const port = await serveFetch((request) => {
+    if (!login.user) return new Response(null, { status: 401 })
+    if (request.method === 'GET') return Response.json(saved(login.user))
+    request.headers.set('cookie', login.user)
+    return route(request)
+  })
+  const api = `http://127.0.0.1:${port}/api/chat`
+
+  async function openTab() {
+    const { createTransport, load } = evaluate<{
+      createTransport(): { transport: ai.ChatTransport<ai.UIMessage> }
+      load(id: string): Promise<ai.UIMessage[]>
+    }>(CLIENT.replaceAll('/api/chat', api), { ai, 'resumable-bus/fetch': fetchModule })
+    return new Chat({ id: 'c', transport: createTransport().transport, messages: await load('c') })
+  }
+  return { api, login, openTab, savedText: (user: string) => saved(user).map(textOf).join(' | ') }
+}
+
+describe.each([
+  ['asked', 'empty'],
+  ['loaded', 'empty'],
+  ['asked', 'used'],
+])("an old tab that has %s a turn leaves the next account's %s chat alone", (how, state) => {
+  test.each([
+    ['asks after an answer', 'Q1', 'Q2'],
+    ['asks after a failure', 'Q1 huge', 'Q2'],
+    ['regenerates', 'Q1', undefined],
+  ])('if it %s', async (_, first, next) => {
+    const { login, openTab, savedText } = await start()
+    const tab = await openTab()
+    await tab.sendMessage({ text: first })
+    const old = how === 'asked' ? tab : await openTab()
+    login.user = 'bob'
+    if (state === 'used') await (await openTab()).sendMessage({ text: 'Q9' })
+    await (next ? old.sendMessage({ text: next }) : old.regenerate())
+    expect(old.error?.message).toContain('moved on')
+    expect(savedText('bob')).toBe(state === 'used' ? 'Q9 | A9.' : '')
+  })
+})
+
+test("with the SDK's own transport, an answered turn reaches another account only with overwrite", async () => {
+  const { api, login, savedText } = await start()
+  const tab = new Chat({ id: 'c', transport: new ai.DefaultChatTransport({ api }) })
+  await tab.sendMessage({ text: 'Q1' })
+  login.user = 'bob'
+  await tab.sendMessage({ text: 'Q2' })
+  expect(savedText('bob')).toBe('')
+  await tab.regenerate({ body: { overwrite: true } })
+  expect(savedText('bob')).toBe('Q1 | A1. | Q2 | A2.')
+})
+
+test('a first question that an expired login has failed can be retried', async () => {
+  const { login, openTab, savedText } = await start()
+  const tab = await openTab()
+  login.user = ''
+  await tab.sendMessage({ text: 'Q1' })
+  login.user = 'ann'
+  await tab.regenerate()
+  expect(savedText('ann')).toBe('Q1 | A1.')
+})
