@@ -16,7 +16,14 @@ export interface Network {
 
 export type ClientOptions = Pick<
   AcpHttpStreamOptions,
-  'state' | 'retryMs' | 'maxRetryMs' | 'maxRetries' | 'maxBufferSize' | 'onRetry' | 'onError'
+  | 'state'
+  | 'retryMs'
+  | 'maxRetryMs'
+  | 'maxRetries'
+  | 'idleTimeoutMs'
+  | 'maxBufferSize'
+  | 'onRetry'
+  | 'onError'
 >
 
 type Connect = (server: Pick<Scene, 'bridge'>, options?: ClientOptions) => { user: User; network: Network }

@@ -98,3 +98,49 @@ describe('an agent', () => {
     expect(() => scene({ [name]: 'a.example' })).toThrow(new RegExp(`^${name} must be an array of strings`))
   })
 })
+
+describe.each(['HTTP', 'WebSocket'])('over %s', (transport) => {
+  async function statusOf(headers: Headers, options: Partial<AcpBridgeOptions> = {}): Promise<number> {
+    const { bridge, request } = scene(options)
+    const result =
+      transport === 'HTTP'
+        ? await request('POST', { ...JSON_HEADERS, ...headers }, JSON.stringify(INITIALIZE))
+        : await bridge.handleUpgrade(new Request('http://host/acp', { headers }))
+    return typeof result === 'function' ? 200 : result.status
+  }
+
+  it.each<[Headers, number, Partial<AcpBridgeOptions>?]>([
+    [{ 'x-forwarded-for': '203.0.113.7' }, 403],
+    [{ 'x-forwarded-for': '127.0.0.1, 203.0.113.7, ::1' }, 403],
+    [{ 'x-forwarded-for': '127.0.0.1', 'x-real-ip': '203.0.113.7' }, 403],
+    [{ forwarded: 'for=127.0.0.1, proto=https;For="[2001:db8::1]:4711"' }, 403],
+    [
+      { 'x-forwarded-for': '::ffff:127.0.0.1, 127.0.0.1:4711', forwarded: 'for="[::1]:4711";proto=http' },
+      200,
+    ],
+    [{ 'x-forwarded-for': '203.0.113.7' }, 200, authorized],
+    [{ 'x-forwarded-for': '203.0.113.7' }, 200, { allowedHosts: ['localhost'] }],
+  ])('a request that a local proxy forwards with %j gets a %i', async (headers, status, options) => {
+    expect(await statusOf({ host: 'localhost', ...headers }, options)).toBe(status)
+  })
+
+  it.each<[Headers, number, Partial<AcpBridgeOptions>?]>([
+    [{ origin: 'https://evil.example' }, 401],
+    [{ origin: 'https://sub.a.example' }, 401],
+    [{ origin: 'https://a.example:8443' }, 401],
+    [{ origin: 'http://localhost:5173' }, 401],
+    [{ origin: 'null' }, 401],
+    [{}, 200],
+    [{ origin: 'https://a.example' }, 200],
+    [{ origin: 'https://a.example', host: 'backend', 'x-forwarded-host': 'a.example' }, 200],
+    [{ origin: 'https://a.example', host: 'backend', 'sec-fetch-site': 'same-origin' }, 200],
+    [{ origin: 'http://localhost:5173', host: 'localhost:3000' }, 200],
+    [{ origin: 'https://b.example' }, 200, { allowedOrigins: ['https://b.example'] }],
+    [{ origin: 'https://b.example', authorization: 'ada' }, 200],
+  ])('a cookie with %j gets a %i', async (headers, status, options) => {
+    const authorize = ({ headers }: Request) => headers.get('cookie') ?? headers.get('authorization') ?? false
+    expect(await statusOf({ host: 'a.example', cookie: 'ada', ...headers }, { authorize, ...options })).toBe(
+      status,
+    )
+  })
+})
