@@ -63,6 +63,9 @@ describeWithDatabases('chat-table.ts', (databases) => {
       waiting++
       await until(() => waiting >= tabs.length)
     }
+    server.duringPayment = async () => {
+      await until(() => server.payments.length + tabs.flatMap(({ errors }) => errors).length >= tabs.length)
+    }
     for (const { answer } of tabs) answer(true)
     await Promise.all(tabs.map(({ settled }) => settled()))
     expect([server.payments, await server.reloaded()]).toEqual([['ann 7'], 'Q1 pay | A1 | Done'])
