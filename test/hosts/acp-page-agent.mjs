@@ -2,6 +2,7 @@
  * An agent for both protocol versions that follows the prompts of test/agents/model.ts. It stores its sessions, but not their modes.
  * The prompt `play` requests a permission for the `toolCall` of `script.json`, if there is one, and then sends its `updates`.
  * It first waits at the script's `gate`. The `earlier` updates precede the request, and an `error` fails the turn.
+ * An update with `from` belongs to that subagent.
  * Files in its folder make it fail: `keyless`, `locked`, and `lacks-load` or the like for any method.
  * With `acknowledges-late`, a version 2 prompt stays pending during its turn, as a queued follow-up does during the previous one.
  */
@@ -23,7 +24,8 @@ mkdirSync('sessions', { recursive: true })
 const fileOf = (sessionId) => join('sessions', sessionId)
 const read = (sessionId) => readFileSync(fileOf(sessionId), 'utf8').trim().split('\n').map(JSON.parse)
 const send = (message) => console.log(JSON.stringify({ jsonrpc: '2.0', ...message }))
-const notify = ({ sessionId }, update) => send({ method: 'session/update', params: { sessionId, update } })
+const notify = ({ sessionId }, { from = sessionId, ...update }) =>
+  send({ method: 'session/update', params: { sessionId: from, update } })
 const textBlock = (text) => ({ type: 'text', text })
 
 function record(session, update) {

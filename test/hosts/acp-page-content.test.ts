@@ -26,6 +26,28 @@ describeGuidePage('content', (startPage) => {
       return { type: 'diff', changes: [{ operation: 'modify', path }], patch: { format: 'git_patch', text } }
     }
 
+    test("a subagent's text stays apart from the agent's and the user's, also after a reload", async () => {
+      const chunk = (role: string, text: string, from?: string) => ({
+        sessionUpdate: `${role}_message_chunk`,
+        messageId: role,
+        content: { type: 'text', text },
+        from,
+      })
+      const updates = [
+        { sessionUpdate: 'subagent_update', sessionId: 'child' },
+        chunk('agent', 'Own '),
+        chunk('user', 'Search', 'child'),
+        chunk('agent', 'Found', 'child'),
+        chunk('agent', 'text'),
+      ]
+      const tab = await play(version, { updates })
+      const shown = () =>
+        Promise.all(['.user', '.agent', '.subagent'].map((role) => tab.locator(role).allTextContents()))
+      await eventually(shown).toEqual([['play'], ['Own text'], ['Found']])
+      await tab.reload()
+      await eventually(shown).toEqual([['play'], ['Own text'], ['Found']])
+    })
+
     test('a history appears in batches while the response to its load is late', async () => {
       const tab = await play(version, {})
       await statusOf(tab).toContain('Done')

@@ -113,11 +113,15 @@ it('measures the depth of the JSON that a message has, and rejects a cycle', asy
 
 it('warns of misspelled options', () => {
   const suggestions = suggestionsOf(() => {
-    scene({ authorise: () => false, limits: { maxAgent: 1 } } as object)
+    scene({ onDiagnostics() {}, limits: { maxAgent: 1 } } as object)
     createAcpHttpStream('http://127.0.0.1/acp', { header: {} } as object)
     overWebSocket(scene(), { maxRetry: 1 } as object)
   })
-  expect(suggestions).toEqual(['authorize', 'maxAgents', 'headers', 'maxRetryMs'])
+  expect(suggestions).toEqual(['onDiagnostic', 'maxAgents', 'headers', 'maxRetryMs'])
+})
+
+it.each(['authorise', 'allowedOrigin', 'allowedHost'])('throws for the misspelled guard %s', (name) => {
+  expect(() => scene({ [name]: [] })).toThrow(expect.objectContaining({ code: 'invalid_argument' }))
 })
 
 describe('arbitrary frames', () => {
