@@ -12,7 +12,7 @@ const echo = async (request: Request) => new Response(await request.text())
 // Each error has its own name or origin, since one kind is printed only once per minute.
 test.each<[string, FetchHandler, boolean, boolean]>([
   ['a handler that reads the body', echo, true, true],
-  ['nameOf', resumable(echo, { nameOf: (request) => request.text() }), true, true],
+  ['nameOf', resumable(echo, { ownerOf: () => 'ann', nameOf: (request) => request.text() }), true, true],
   ["a handler's own bug", (request) => (request as never as { user: { id: never } }).user.id, true, false],
   [
     'a handler that reads the body twice',
