@@ -20,7 +20,7 @@ test.each<[string, string, (options: object) => unknown]>([
   ['onresync', 'onResync', createResyncGate],
   ['lazzy', 'lazy', (options) => createStore(URL, { signal, initial: 0, reduce: () => 0, ...options })],
   ['onabort', 'onAbort', resumingFetch],
-  ['fitler', 'filter', (options) => sseResponse(new EventBus(), head, options)],
+  ['snapshto', 'snapshot', (options) => sseResponse(new EventBus(), head, options)],
   ['heartbeat', 'heartbeatMs', (options) => sseTransport(head, options)],
 ])('%s gives one warning that suggests %s', (typo, intended, call) => {
   const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})

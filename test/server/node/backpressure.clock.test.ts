@@ -252,20 +252,6 @@ describe('`res.flush`', () => {
 })
 
 it.each([
-  ['an event stream is cut off', 'text/event-stream', true],
-  ['another body waits', 'text/plain', false],
-])('if the client of a fetch handler does not take the end, %s', async (_, type, isCutOff) => {
-  const clock = fakeClock()
-  const { req, res, socket } = fakeExchange({ open: false, headers: { host: 'localhost' } })
-  const done = toNodeHandler(() => new Response(': end\n\n', { headers: { 'content-type': type } }))(req, res)
-  await until(() => res.writableEnded)
-  await clock.pass(60_000)
-  expect(socket.destroyed).toBe(isCutOff)
-  socket.open()
-  await done
-})
-
-it.each([
   ['an event stream is cut off', 'text/event-stream', {}, true],
   ['another body waits', 'text/plain', {}, false],
   ['a compressed body is cut off', 'text/plain', { flush() {} }, true],

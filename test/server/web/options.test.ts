@@ -89,12 +89,12 @@ describe('`sseResponse` takes', () => {
 
 it('a misspelled option is compared with the options of the function that got it', () => {
   const bus = makeBus()
-  const typos = { fillter: 1, epochs: 1, maxChanels: 1 } as object
+  const typos = { snappshot: 1, epochs: 1, maxChanels: 1 } as object
   const suggestions = [
     () => sseResponse(bus, webRequest(), typos),
     () => sseTransport(webRequest(), typos),
     () => channelsResponse(() => ({ bus, ...typos }), webRequest({ path: '/?channels=[["a"]]' }), typos),
   ].map(suggestionsOf)
   bus.close()
-  expect(suggestions).toEqual([['filter'], ['epoch'], ['maxChannels', 'filter']])
+  expect(suggestions).toEqual([['snapshot'], ['epoch'], ['maxChannels', 'snapshot']])
 })
