@@ -1,6 +1,6 @@
 /* A bus without a `ringSize` keeps a larger ring that its log has, so that a script with default options deletes no history. */
 
-import { MAX_RING_SIZE } from '../core/options.ts'
+import { type EventBusOptions, MAX_RING_SIZE } from '../core/options.ts'
 
 /** The limits that are stored with a log. */
 export interface StoredRing {
@@ -17,4 +17,9 @@ export function withStoredRing<Options extends StoredRing & { readonly measured:
   const maxRingBytes = options.maxRingBytes < Infinity ? options.maxRingBytes : stored.maxRingBytes
   const ringSize = Math.min(stored.ringSize, MAX_RING_SIZE)
   return { ...options, ringSize, maxRingBytes, measured: options.measured || maxRingBytes < Infinity }
+}
+
+/** Whether the user has asked for no byte limit, on a bus that would otherwise keep that of a stored ring. */
+export function liftsByteLimit({ ringSize, maxRingBytes }: EventBusOptions): boolean {
+  return ringSize === undefined && maxRingBytes === Infinity
 }

@@ -17,7 +17,7 @@ const handle = () => {}
 
 it.each<[string, string, (typo: object, bus: EventBus) => unknown]>([
   ['ringsize', 'ringSize', (typo) => new EventBus(typo)],
-  ['fitler', 'filter', (typo, bus) => bus.subscribe(typo)],
+  ['lable', 'label', (typo, bus) => bus.subscribe(typo)],
   ['idempotency_key', 'idempotencyKey', (typo, bus) => bus.publish({ type: 'a' }, typo)],
   ['idempotenceKey', 'idempotencyKey', (typo) => TestFile.forTest().open().publish({ type: 'a' }, typo)],
   ['drian', 'drain', (typo, bus) => bus.close(typo)],
