@@ -25,11 +25,11 @@ async function start() {
   })
   const api = `http://127.0.0.1:${port}/api/chat`
 
-  async function openTab() {
+  async function openTab(source = CLIENT) {
     const { createTransport, load } = evaluate<{
       createTransport(): { transport: ai.ChatTransport<ai.UIMessage> }
       load(id: string): Promise<ai.UIMessage[]>
-    }>(CLIENT.replaceAll('/api/chat', api), { ai, 'resumable-bus/fetch': fetchModule })
+    }>(source.replaceAll('/api/chat', api), { ai, 'resumable-bus/fetch': fetchModule })
     return new Chat({ id: 'c', transport: createTransport().transport, messages: await load('c') })
   }
   return { api, login, openTab, savedText: (user: string) => saved(user).map(textOf).join(' | ') }
@@ -76,4 +76,14 @@ test('a first question that an expired login has failed can be retried', async (
   login.user = 'ann'
   await tab.regenerate()
   expect(savedText('ann')).toBe('Q1 | A1.')
+})
+
+test('a page that sends only its last message continues its own chat, and no other', async () => {
+  const { login, openTab, savedText } = await start()
+  const prepare = `({ body, messages, ...rest }) => ({ body: { ...body, ...rest, messages: messages.slice(-1) } })`
+  const tab = await openTab(CLIENT.replace('fetch: chatFetch,', `$& prepareSendMessagesRequest: ${prepare},`))
+  for (const text of ['Q1', 'Q2']) await tab.sendMessage({ text })
+  login.user = 'bob'
+  await tab.sendMessage({ text: 'Q3' })
+  expect([savedText('ann'), savedText('bob')]).toEqual(['Q1 | A1. | Q2 | A2.', ''])
 })

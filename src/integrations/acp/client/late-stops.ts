@@ -15,6 +15,7 @@ import { type Cancellations, turnReportIn } from './cancellations.ts'
 import type { Connector } from './connector.ts'
 import type { ClientContext } from './context.ts'
 import type { PendingRequest, PendingRequests } from './pending-requests.ts'
+import type { Reopener } from './reopener.ts'
 import type { Connection } from './transport.ts'
 
 export const PERMISSION = 'session/request_permission'
@@ -29,6 +30,7 @@ interface LateStopParts {
   readonly agentRequests: IncomingRequests
   readonly cancellations: Cancellations
   readonly connector: Connector
+  readonly reopener: Reopener
   readonly requests: PendingRequests
 }
 
@@ -176,12 +178,15 @@ export class LateStops {
     else agentRequests.receive(request, session)
   }
 
-  /** Resolves with true only after the cancel is sent, or the agent would react to a refusal by trying something else. */
+  /** Waits for the cancel to be sent if it can, or the agent would react to a refusal by trying something else. */
   async #isStopped([session, subagent]: readonly (string | undefined)[]): Promise<boolean> {
     const ofPrompt = this.#ofPrompt(session)
     const stop = ofPrompt ?? this.#ofTurn(session) ?? this.#ofTurn(subagent)
     if (!stop) return false
-    if (!stop.sentOn) await stop.changes.next()
+    while (!stop.sentOn && !stop.isDropped && !this.#context.signal.aborted) {
+      // The cancel waits until the session is reopened, for which the agent may need this response.
+      if (!(await changesInTime(stop)) && this.#parts.reopener.whenReopened(stop.session)) return true
+    }
     if (ofPrompt) return true
     await this.#awaitDropNotice(stop)
     // A cancel that arrived before its connection was lost is not sent again, so the bridge has not compared it with this turn.
@@ -194,11 +199,7 @@ export class LateStops {
     const { settings, signal } = this.#context
     while (!stop.isDropped && !signal.aborted) {
       const wasInterrupted = settings.recovery.watch()
-      const hasTimedOut = await new Promise<boolean>((resolve) => {
-        after(DROP_NOTICE_MS, () => resolve(true))
-        void stop.changes.next().then(() => resolve(false))
-      })
-      if (hasTimedOut && !wasInterrupted()) return
+      if (!(await changesInTime(stop)) && !wasInterrupted()) return
     }
   }
 
@@ -212,4 +213,11 @@ export class LateStops {
     const stop = session === undefined ? undefined : this.#ofTurns.get(session)
     return stop?.isLate() ? stop : undefined
   }
+}
+
+function changesInTime(stop: Stop): Promise<boolean> {
+  return new Promise((resolve) => {
+    after(DROP_NOTICE_MS, () => resolve(false))
+    void stop.changes.next().then(() => resolve(true))
+  })
 }

@@ -155,6 +155,20 @@ describe.each(CASES)('over $transport in version $version, $fate', ({ connect, v
     expect(shown()).toHaveLength(1)
   })
 
+  it('a Stop does not hang a session whose agent asks for a permission while it reopens', async () => {
+    const { offline, restart, behavior, server, pass, shown } = await duringTurn()
+    behavior.onOpen = (_, agent) => {
+      agent.send({ id: 'ask', method: 'session/request_permission', params: permission('s') })
+      return true
+    }
+    await offline([STOP], restart)
+    await pass(2000)
+    const response = server.agents.at(-1)?.received.find(({ id }) => id === 'ask')
+    // In version 1, the turn has ended with its prompt, so the user is asked.
+    if (version === 1) expect(shown()).toHaveLength(1)
+    else expect(response?.result.outcome.outcome).toBe('cancelled')
+  })
+
   it.each(['during', 'before'])(
     "a Stop %s the outage denies nothing in another device's newer turn",
     async (when) => {
