@@ -2,7 +2,7 @@
 
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { createLogBus, type LogBusOptions } from '../../src/backends/log/index.ts'
-import { hooksOf } from '../../src/bus-internals/hooks.ts'
+import { hubOf } from '../../src/bus-internals/hub-of.ts'
 import { EventBus, readHistory } from '../../src/index.ts'
 import { checkBus } from '../../src/testing/index.ts'
 import { complete, DONE, range } from '../support/bus/frames.ts'
@@ -58,7 +58,7 @@ const BACKENDS: Record<string, (options: OpenOptions) => Subject | Promise<Subje
   EventBus(options) {
     const bus = new EventBus(options)
     onTestFinished(() => bus.close())
-    return { bus, countStored: () => hooksOf(bus).ring?.size as number }
+    return { bus, countStored: () => hubOf(bus).store?.ring.size as number }
   },
   SQLite(options) {
     if (!file) {
@@ -266,7 +266,7 @@ describe('on a shared log', () => {
     server.kill()
     await pass(maxAgeMs - MINUTE + 1000)
     const frames = read(stream, 3)
-    expect(hooksOf(bus).ring?.size).toBe(0)
+    expect(hubOf(bus).store?.ring.size).toBe(0)
     server.up()
     expect(await frames).toEqual([gap(bus, 1, 4), 4, complete(2, 4)])
     expect(await pagedIds(bus)).toEqual([4])

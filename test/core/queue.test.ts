@@ -245,19 +245,17 @@ describe('a run that uses the queue it stands in', () => {
     }
   })
 
-  it('leaves reads that wait in their order, also before one that is made as the first of them is answered', async () => {
+  it('answers the reads that its iterator makes after the one under way, in their order', async () => {
     const queue = queueOf()
-    const got: unknown[] = []
-    const fail = vi.fn()
+    const later: Promise<IteratorResult<string>>[] = []
     queue.forcePushAll(
       (function* () {
-        queue.receive(({ value }) => got.push(value, queue.tryNext()), fail)
-        queue.receive(({ value }) => got.push(value), fail)
-        for (const value of ['a', 'b', 'c']) queue.push(value)
+        later.push(queue.next(), queue.next())
+        for (const value of ['b', 'c']) queue.push(value)
+        yield 'a'
       })(),
     )
     expect((await queue.next()).value).toBe('a')
-    expect(got).toEqual(['b', undefined, 'c'])
-    expect(fail).not.toHaveBeenCalled()
+    expect((await Promise.all(later)).map(({ value }) => value)).toEqual(['b', 'c'])
   })
 })

@@ -79,7 +79,7 @@ describe('catches a bus that', () => {
     [
       'pages one event short',
       changed((bus) => {
-        const { ring } = Reflect.get(bus, Symbol.for('resumable-bus.hooks'))
+        const { ring } = Reflect.get(bus, Symbol.for('resumable-bus.hub')).store
         const slice = ring.slice.bind(ring)
         ring.slice = (afterId: number, toId: number) => slice(afterId, toId - 1)
         return {}

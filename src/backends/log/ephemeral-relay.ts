@@ -1,10 +1,10 @@
 /* Carries the ephemeral events of one bus to and from the other buses on its log. Nothing is retried. */
 
-import type { BusCore } from '../../core/bus-core.ts'
 import { rejection } from '../../core/draft.ts'
 import { envelopeJson } from '../../core/encoding-cache.ts'
 import { ephemeralOf } from '../../core/ephemeral.ts'
 import type { EphemeralEvent } from '../../core/event.ts'
+import type { Hub } from '../../core/hub.ts'
 import { freshEpoch } from '../../core/options.ts'
 import type { Backend } from './backend.ts'
 
@@ -13,15 +13,15 @@ const MAX_PENDING_LENGTH = 2 ** 20
 
 export class EphemeralRelay {
   readonly #backend: Backend
-  readonly #core: BusCore
+  readonly #hub: Hub
   /** Starts each message, so that this bus recognizes its own. */
   readonly #prefix = `${freshEpoch()} `
   #pendingLength = 0
   #hasReportedRefusal = false
 
-  constructor(backend: Backend, core: BusCore) {
+  constructor(backend: Backend, hub: Hub) {
     this.#backend = backend
-    this.#core = core
+    this.#hub = hub
   }
 
   async send(event: EphemeralEvent): Promise<void> {
@@ -34,7 +34,7 @@ export class EphemeralRelay {
     } catch (error) {
       if (this.#hasReportedRefusal || backend.classify(error) !== 'fatal') return
       this.#hasReportedRefusal = true
-      this.#core.report({ ...rejection('not_stored', event.type), error })
+      this.#hub.report({ ...rejection('not_stored', event.type), error })
     } finally {
       this.#pendingLength -= message.length
     }
@@ -42,7 +42,7 @@ export class EphemeralRelay {
 
   /** Ignores what `send` cannot have written: another program may use the same channel. */
   receive(message: string): void {
-    if (this.#core.subscribers.size === 0) return
+    if (this.#hub.subscriberCount === 0) return
     let input: unknown
     try {
       if (message.startsWith(this.#prefix)) return
@@ -51,6 +51,6 @@ export class EphemeralRelay {
       return
     }
     const event = ephemeralOf(input)
-    if ('v' in event) this.#core.deliverEphemeral(event)
+    if ('v' in event) this.#hub.deliverEphemeral(event)
   }
 }

@@ -3,7 +3,7 @@
  * with Sentinel or as a Cluster, and a client of `redis` or `ioredis` 5 or later.
  */
 
-import { reportOnce } from '../../bus-internals/hooks.ts'
+import { reportOnce } from '../../bus-internals/hub-of.ts'
 import type { AnyEvents, EventMap } from '../../core/event.ts'
 import type { SchemaOptions } from '../../core/schemas.ts'
 import { createLogBus, type LogBus } from '../log/bus.ts'

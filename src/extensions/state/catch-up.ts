@@ -1,7 +1,7 @@
 /* How a starting projection gets from its state to the last event of its bus. */
 
 import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
-import type { StateLog } from '../../core/bus-hooks.ts'
+import type { StateLog } from '../../core/backend.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import type { BusEvent, StateResyncRequired } from '../../core/event.ts'
 import { onAbort } from '../../util/on-abort.ts'

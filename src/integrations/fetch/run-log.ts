@@ -1,6 +1,6 @@
 /* The bus of one run, and how long it stays open. An open bus costs its backend a subscription and periodic checks. */
 
-import { isDurable } from '../../bus-internals/hooks.ts'
+import { isDurable } from '../../bus-internals/hub-of.ts'
 import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import type { BusEvent, Frame } from '../../core/event.ts'

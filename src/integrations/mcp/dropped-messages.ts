@@ -5,7 +5,7 @@
  * It observes the bus instead of one store's calls, because other stores and processes may write to the same stream.
  */
 
-import { hooksOf } from '../../bus-internals/hooks.ts'
+import { hubOf } from '../../bus-internals/hub-of.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import type { BusEvent } from '../../core/event.ts'
 import { evictOldest } from '../../util/evict-oldest.ts'
@@ -41,7 +41,7 @@ export class DroppedMessages {
   #observedId = 0
 
   constructor(bus: BusLike) {
-    hooksOf(bus).onEvent((frame) => {
+    hubOf(bus).onEvent((frame) => {
       if (frame.id === undefined) return
       this.#observe(frame, bus.epoch)
       this.#dropBefore(Math.max(bus.earliestAvailableId, frame.id - MAX_RETAINED))

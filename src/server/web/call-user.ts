@@ -1,4 +1,4 @@
-import { hooksOf } from '../../bus-internals/hooks.ts'
+import { hubOf } from '../../bus-internals/hub-of.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import { callSafely } from '../../util/call-safely.ts'
 
@@ -6,6 +6,6 @@ import { callSafely } from '../../util/call-safely.ts'
 export function callUser<T>(bus: BusLike, callback: ((value: T) => void) | undefined, value: T): void {
   callSafely(
     () => callback?.(value),
-    (error) => hooksOf(bus).report({ type: 'callback_error', error }),
+    (error) => hubOf(bus).report({ type: 'callback_error', error }),
   )
 }

@@ -5,11 +5,11 @@
  * This sees each event before the subscriptions do, and makes the streams read before a queue could reach its warning level.
  */
 
-import type { BusHooks } from '../../core/bus-hooks.ts'
+import type { BusHub } from '../../bus-internals/hub-of.ts'
 import type { Subscription } from '../../core/bus-like.ts'
 import { sizeOf } from '../../core/encoding-cache.ts'
 import type { BusEvent, Frame } from '../../core/event.ts'
-import type { BusSubscription } from '../../core/subscription.ts'
+import type { Reader } from '../../core/reader.ts'
 import { runSoon } from '../../util/run-soon.ts'
 
 const MAX_EVENTS = 128
@@ -18,7 +18,7 @@ const MAX_BYTES = 32_768
 export class DeferredReads {
   /** The first event of the current synchronous burst. Without load, no stream would have read it yet either. */
   firstFreshId = Infinity
-  readonly #hooks: BusHooks
+  readonly #hub: BusHub
   readonly #readAll: () => void
   #stopCounting: (() => void) | undefined
   /** Since the streams last had to read. */
@@ -27,16 +27,16 @@ export class DeferredReads {
   #wasAsked = false
 
   /** `readAll` makes every stream read what it has deferred. */
-  constructor(hooks: BusHooks, readAll: () => void) {
-    this.#hooks = hooks
+  constructor(hub: BusHub, readAll: () => void) {
+    this.#hub = hub
     this.#readAll = readAll
   }
 
   /** Whether the event that is being delivered, and the following ones, may stay unread. */
   allows(subscription: Subscription): boolean {
-    if (!(subscription as Partial<BusSubscription>).hasRoomFor?.(MAX_EVENTS, MAX_BYTES)) return false
+    if (!(subscription as Partial<Reader>).hasRoomFor?.(MAX_EVENTS, MAX_BYTES)) return false
     this.#wasAsked = true
-    this.#stopCounting ??= this.#hooks.onEvent((frame) => this.#count(frame))
+    this.#stopCounting ??= this.#hub.onEvent((frame) => this.#count(frame))
     return this.#events > 0 && this.#bytes <= MAX_BYTES
   }
 
@@ -52,7 +52,7 @@ export class DeferredReads {
       runSoon(() => (this.firstFreshId = Infinity))
     }
     // This also caches the JSON, so a publisher that changes its object afterwards is not affected by the wait.
-    const bytes = sizeOf(frame as BusEvent, this.#hooks.cacheOf(frame))
+    const bytes = sizeOf(frame as BusEvent, this.#hub.cacheOf(frame))
     this.#bytes += bytes
     if (++this.#events <= MAX_EVENTS && this.#bytes <= MAX_BYTES) return
     this.#events = 1

@@ -1,6 +1,6 @@
 /* The lifetime of one subscriber's stream, whatever server it goes through: how it opens, when it wakes, and the ways in which it ends. */
 
-import { hooksOf, reportOnce, reserveSlot } from '../../bus-internals/hooks.ts'
+import { hubOf, reportOnce, reserveSlot } from '../../bus-internals/hub-of.ts'
 import type { BusLike, Subscription } from '../../core/bus-like.ts'
 import { controlFrame } from '../../core/event.ts'
 import { handoverEnd, type PollResult } from '../../protocol/stream-params.ts'
@@ -64,7 +64,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
     OpenStreams.checkLimit(bus)
     this.feed = new FrameFeed(plan, this)
     this.#bus = bus
-    this.#streams = OpenStreams.of(bus, hooksOf(bus, this.feed.subscription))
+    this.#streams = OpenStreams.of(bus, hubOf(bus, this.feed.subscription))
     this.#settings = plan.settings
     this.#onError = plan.onError
     this.#client = client
@@ -105,7 +105,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
 
   opening(): Uint8Array {
     const { cursor, invalid } = this.#client
-    if (invalid !== undefined) hooksOf(this.#bus).report({ type: 'invalid_last_event_id', value: invalid })
+    if (invalid !== undefined) hubOf(this.#bus).report({ type: 'invalid_last_event_id', value: invalid })
     let text = this.#settings.opening + this.#settings.greeting
     if (!cursor && !this.#bus.closed) text += this.feed.firstCursor(this.#client)
     // In the same chunk as the cursor, which by itself tells a page that it is live.
@@ -229,7 +229,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
   }
 
   get #hasOutage(): boolean {
-    return hooksOf(this.#bus, this.feed.subscription).outage?.isProlonged === true
+    return hubOf(this.#bus, this.feed.subscription).store?.backend?.outage?.isProlonged === true
   }
 
   /** A format is user code that reads the event's data, so it runs as promptly under load as otherwise. */

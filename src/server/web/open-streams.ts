@@ -1,5 +1,5 @@
-import { hooksOf } from '../../bus-internals/hooks.ts'
-import type { BusHooks } from '../../core/bus-hooks.ts'
+import type { BusHub } from '../../bus-internals/hub-of.ts'
+import { hubOf } from '../../bus-internals/hub-of.ts'
 import type { BusLike } from '../../core/bus-like.ts'
 import { DeferredReads } from './deferred-reads.ts'
 
@@ -40,8 +40,8 @@ export class OpenStreams {
   #headHeldBefore = 0
 
   /** To be followed by `add`. */
-  static of(bus: BusLike, hooks: BusHooks): OpenStreams {
-    const streams = streamsByBus.get(bus) ?? new OpenStreams(bus, hooks)
+  static of(bus: BusLike, hub: BusHub): OpenStreams {
+    const streams = streamsByBus.get(bus) ?? new OpenStreams(bus, hub)
     streamsByBus.set(bus, streams)
     return streams
   }
@@ -49,18 +49,18 @@ export class OpenStreams {
   /** An ended bus has no subscribers, but its streams still hold sockets and buffers. Throws at `maxSubscribers` of them. */
   static checkLimit(bus: BusLike): void {
     const open = streamsByBus.get(bus)
-    if (open && bus.ended && !bus.closed) hooksOf(bus).checkLimit(open.#streams.size)
+    if (open && bus.ended && !bus.closed) hubOf(bus).checkLimit(open.#streams.size)
   }
 
-  private constructor(bus: BusLike, hooks: BusHooks) {
+  private constructor(bus: BusLike, hub: BusHub) {
     this.#bus = bus
-    this.deferredReads = new DeferredReads(hooks, () => {
+    this.deferredReads = new DeferredReads(hub, () => {
       for (const stream of this.#streams) stream.sendDeferred()
     })
-    this.#forgetBus = hooks.onClose((hadEnded) => {
+    this.#forgetBus = hub.onClose((hadEnded) => {
       for (const stream of this.#streams) stream.onBusClose(hadEnded)
     })
-    this.#forgetOutages = hooks.outage?.onProlonged(() => {
+    this.#forgetOutages = hub.store?.backend?.outage?.onProlonged(() => {
       for (const stream of this.#streams) stream.onOutage()
     })
   }

@@ -10,7 +10,7 @@
  * - *Failed*: `stream_error` is the last frame.
  */
 
-import { isDurable, reserveSlot } from '../../bus-internals/hooks.ts'
+import { isDurable, reserveSlot } from '../../bus-internals/hub-of.ts'
 import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import type { BusLike, SubscribeOptions, Subscription } from '../../core/bus-like.ts'
 import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../../core/event.ts'

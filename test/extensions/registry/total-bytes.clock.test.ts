@@ -1,6 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
-import { hooksOf } from '../../../src/bus-internals/hooks.ts'
-import type { BusCore } from '../../../src/core/bus-core.ts'
+import { ownHubOf } from '../../../src/bus-internals/hub-of.ts'
 import { EventRing } from '../../../src/core/ring.ts'
 import { type BusEvent, BusRegistry, EventBus } from '../../../src/index.ts'
 import { observedBus, publish, publishBytes } from '../../support/bus/bus.ts'
@@ -104,13 +103,13 @@ describe('maxTotalBytes', () => {
 
   it('follows a backend that replaces its ring and does not measure', () => {
     const rooms = new BusRegistry({ maxTotalBytes: 2 * EVENT })
-    const core = hooksOf(fill(rooms.get('a'), 2)) as BusCore
-    core.ring = new EventRing({ ringSize: 10, maxRingBytes: Infinity, startAfterId: 0 })
+    const ring = new EventRing({ ringSize: 10, maxRingBytes: Infinity, startAfterId: 0 })
+    ownHubOf(fill(rooms.get('a'), 2)).memory.setRing(ring)
     expect(rooms.stats().totalBytes).toBe(0)
     const source = fill(new EventBus(), 3).subscribe({ lastEventId: 0 })
     // `append` tells what the backend's own limits retain, which its log still has.
-    for (let n = 0; n < 3; n++) expect(core.ring.append(source.tryNext() as BusEvent, 0)).toBe(1)
-    expect([core.ring.earliestId, rooms.stats().totalBytes]).toEqual([2, 2 * EVENT])
+    for (let n = 0; n < 3; n++) expect(ring.append(source.tryNext() as BusEvent, 0)).toBe(1)
+    expect([ring.earliestId, rooms.stats().totalBytes]).toEqual([2, 2 * EVENT])
   })
 })
 

@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
-import { hooksOf } from '../../../src/bus-internals/hooks.ts'
+import { hubOf } from '../../../src/bus-internals/hub-of.ts'
 import { EventBus } from '../../../src/index.ts'
 import { MemoryServer } from '../../support/log/memory-log.ts'
 import { createEventStore, isUnknown, replay, storeNotes } from '../../support/mcp/mcp.ts'
@@ -47,7 +47,7 @@ it('a process that starts later resumes after the message that was dropped last'
 
 it('any number of stores add one listener to their bus', () => {
   const bus = new EventBus()
-  const onEvent = vi.spyOn(hooksOf(bus), 'onEvent')
+  const onEvent = vi.spyOn(hubOf(bus), 'onEvent')
   for (const namespace of 'abc') createEventStore({ bus, namespace })
   expect(onEvent).toHaveBeenCalledOnce()
 })

@@ -1,20 +1,20 @@
 import { describe, expect, it, vi } from 'vitest'
-import { hooksOf, reportOnce, reserveSlot } from '../../src/bus-internals/hooks.ts'
-import type { ExtensionPoints } from '../../src/core/bus-hooks.ts'
+import { hubOf, ownHubOf, reportOnce, reserveSlot } from '../../src/bus-internals/hub-of.ts'
 import { type BusLike, EventBus, type EventBusOptions } from '../../src/index.ts'
+import { hasSmallReplay } from '../../src/server/web/snapshot-source.ts'
 import { publish } from '../support/bus/bus.ts'
 
-/** An object that forwards to a bus has no hooks, so adapters use the deprecated members of a subscription. */
+/** An object that forwards to a bus has no hub, so adapters find it through a subscription. */
 const wrap = (bus: EventBus) => ({ subscribe: bus.subscribe.bind(bus) }) as unknown as BusLike
 
 describe.each([
   ['a bus', (bus: EventBus): BusLike => bus],
   ['a wrapper of a bus', wrap],
-])('the hooks of %s', (_, adapt) => {
+])('the members of the hub of %s', (_, adapt) => {
   function setUp(options: EventBusOptions = {}) {
     const onDiagnostic = vi.fn()
     const bus = new EventBus({ ...options, onDiagnostic })
-    return { bus, onDiagnostic, hooks: hooksOf(adapt(bus)) }
+    return { bus, onDiagnostic, hooks: hubOf(adapt(bus)) }
   }
 
   it('take no subscriber slot', () => {
@@ -77,7 +77,7 @@ describe.each([
   it("share an event's encoding cache with the bus", () => {
     const { bus, hooks } = setUp()
     const event = bus.publish({ type: 'a', data: 1 })
-    expect(hooks.cacheOf(event as never)).toBe(hooksOf(bus).cacheOf(event as never))
+    expect(hooks.cacheOf(event as never)).toBe(hubOf(bus).cacheOf(event as never))
   })
 })
 
@@ -92,7 +92,7 @@ describe('a replay is small', () => {
   it('if its events are retained and their JSON fits', () => {
     const bus = new EventBus({ ringSize: 2 })
     const [, bytes = 0] = [1, 2, 3].map((data) => JSON.stringify(bus.publish({ type: 'a', data })).length)
-    const isSmall = (afterId: number, maxBytes: number) => hooksOf(bus).hasSmallReplay?.(afterId, maxBytes)
+    const isSmall = (afterId: number, maxBytes: number) => hasSmallReplay(bus, afterId, maxBytes)
     expect([isSmall(1, 2 * bytes), isSmall(1, 2 * bytes - 1)]).toEqual([true, false])
     expect([0, 1, 2, 3, 4].map((afterId) => isSmall(afterId, Infinity))).toEqual([
       false,
@@ -106,7 +106,7 @@ describe('a replay is small', () => {
   it('only if every event has JSON', () => {
     const bus = new EventBus()
     bus.publish({ type: 'a', data: 1n })
-    expect(hooksOf(bus).hasSmallReplay?.(0, Infinity)).toBe(false)
+    expect(hasSmallReplay(bus, 0, Infinity)).toBe(false)
   })
 })
 
@@ -121,7 +121,7 @@ it('an error object is reported once to each bus, and any other value each time'
 
 it('a passive listener gets each event, and neither counts as a reader nor hides one', () => {
   const bus = new EventBus()
-  const hooks = hooksOf(bus) as ExtensionPoints
+  const hooks = ownHubOf(bus)
   const seen: unknown[] = []
   const removePassive = hooks.onEvent(({ id }) => seen.push(id), 'passive')
   publish(bus, 2)
@@ -135,4 +135,13 @@ it('a passive listener gets each event, and neither counts as a reader nor hides
   expect(hooks.hasReaders).toBe(false)
   hooks.onEvent(() => {})
   expect(hooks.hasReaders).toBe(true)
+})
+
+it('a wrapper gives no access to the retained events, which it may hide', () => {
+  expect(hubOf(wrap(new EventBus())).store).toBeUndefined()
+})
+
+it('a subscription that no bus of this package made is refused', () => {
+  const bus = { subscribe: () => ({}) } as unknown as BusLike
+  expect(() => hubOf(bus)).toThrow(expect.objectContaining({ code: 'invalid_argument' }))
 })

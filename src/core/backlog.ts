@@ -1,0 +1,84 @@
+/* The live frames that a subscriber has yet to read. Events count toward its limits, and control frames do not. */
+
+import { sizeOf } from './encoding-cache.ts'
+import type { BusEvent, Frame } from './event.ts'
+
+/** How many slots that were read may stand in front of the head before the rest moves up. */
+const SPARE_SLOTS = 64
+
+export class Backlog {
+  /** The number of events. */
+  size = 0
+  /** Their bytes; 0 where events are not measured. */
+  bytes = 0
+  // A plain array, which a batch can take over as it is. A ring buffer was slower, an object for each frame much slower.
+  #frames: (Frame | undefined)[] = []
+  #head = 0
+
+  get isEmpty(): boolean {
+    return this.#head === this.#frames.length
+  }
+
+  get hasControlFrames(): boolean {
+    return this.size < this.#frames.length - this.#head
+  }
+
+  /** `bytes` is the event's `sizeOf`, or 0 on a bus that does not measure. */
+  addEvent(event: BusEvent, bytes: number): void {
+    this.size++
+    this.bytes += bytes
+    this.#frames.push(event)
+  }
+
+  addControlFrame(frame: Frame): void {
+    this.#frames.push(frame)
+  }
+
+  /** The frame that is `at` places behind the next one. */
+  at(at: number): Frame | undefined {
+    return this.#frames[this.#head + at]
+  }
+
+  find(test: (frame: Frame) => boolean): Frame | undefined {
+    const frames = this.#frames as Frame[]
+    for (let at = this.#head; at < frames.length; at++) if (test(frames[at] as Frame)) return frames[at]
+    return undefined
+  }
+
+  /** Removes the next frame. There must be one. */
+  shift(): Frame {
+    const frames = this.#frames
+    const frame = frames[this.#head] as Frame
+    frames[this.#head++] = undefined
+    if (frame.id !== undefined) {
+      this.size--
+      if (this.bytes > 0) this.bytes -= sizeOf(frame as BusEvent)
+    }
+    if (this.#head === frames.length) this.clear()
+    else if (this.#head * 2 >= frames.length + SPARE_SLOTS) {
+      frames.splice(0, this.#head)
+      this.#head = 0
+    }
+    return frame
+  }
+
+  /** Removes the next frames if they are exactly these events. */
+  skip(events: readonly BusEvent[]): boolean {
+    const frames = this.#frames
+    for (let at = 0; at < events.length; at++) if (frames[this.#head + at] !== events[at]) return false
+    if (this.#head + events.length === frames.length) this.clear()
+    else for (const _ of events) this.shift()
+    return true
+  }
+
+  takeAll(): Frame[] {
+    const frames = this.#head === 0 ? this.#frames : this.#frames.slice(this.#head)
+    this.clear()
+    return frames as Frame[]
+  }
+
+  clear(): void {
+    this.#frames = []
+    this.#head = this.size = this.bytes = 0
+  }
+}

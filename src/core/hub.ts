@@ -1,0 +1,373 @@
+/*
+ * What every bus has in common: its subscribers and listeners, and the order in which they get events and diagnostics. The other
+ * layers reach it through `hubOf`.
+ *
+ * Filters and diagnostics are user code: while an event is being fanned out, they may publish, unsubscribe or close the bus.
+ * The events and diagnostics that they cause wait until the fan-out is over. So every subscriber sees increasing IDs, and a
+ * chain of 10,000 nested publishes does not overflow the stack.
+ */
+
+import { callSafely } from '../util/call-safely.ts'
+import type { InFlight } from './backend.ts'
+import type { BusLike, SubscribeOptions } from './bus-like.ts'
+import { BusMemory } from './bus-memory.ts'
+import type { BackendDiagnostic, BusStats, Diagnostic } from './diagnostics.ts'
+import { type Draft, draftOf } from './draft.ts'
+import { cacheOf, type EncodingCache } from './encoding-cache.ts'
+import { ephemeralOf } from './ephemeral.ts'
+import { SubscriberLimitExceededError } from './errors.ts'
+import type { BusEvent, ControlFrame, EphemeralEvent, Frame, StateResyncRequired } from './event.ts'
+import { HUB } from './hub-key.ts'
+import { type CheckedBusOptions, checkSubscribeOptions } from './options.ts'
+import { printDiagnostic } from './print-diagnostic.ts'
+import { idempotencyKeyOf } from './publish-options.ts'
+import { Reader, type ReaderHub } from './reader.ts'
+import { startCursor } from './replay.ts'
+import type { RingBudget } from './ring.ts'
+import type { Store } from './store.ts'
+import { Subscribers } from './subscribers.ts'
+
+/** Returns the current bus of a name, and opens it if needed. Returns undefined once the name was deleted or its bus closed. */
+export type Successor = () => BusLike | PromiseLike<BusLike> | undefined
+
+type HubOptions = Omit<CheckedBusOptions, 'epoch' | 'startAfterId'>
+type AnyDiagnostic = Diagnostic | BackendDiagnostic
+type DiagnosticHandler = (diagnostic: AnyDiagnostic) => unknown
+type Admitted = { readonly draft: Draft; readonly key: string | undefined }
+
+export class Hub implements ReaderHub {
+  readonly store: Store
+  readonly memory: BusMemory
+  readonly #options: HubOptions
+  readonly #subscribers = new Subscribers()
+  readonly #counts = { rejected: 0, refused: 0, evicted: 0, warned: 0, resyncs: 0 }
+  readonly #closeListeners = new Set<(hadEnded: boolean) => void>()
+  readonly #useListeners = new Set<(isSubscribed: boolean) => void>()
+  readonly #eventListeners = new Set<(frame: BusEvent | StateResyncRequired) => void>()
+  #passiveListeners = 0
+  #handlers: readonly DiagnosticHandler[]
+  #fannedOutId = 0
+  #ended = false
+  #closed = false
+  #isDiscarded = false
+  #wasInterrupted: boolean | undefined
+  #name: string | undefined
+  #successor: Successor | undefined
+  #reporting: AnyDiagnostic | undefined
+  /** Tasks that run when the present one is over. */
+  #tasks: (() => void)[] = []
+  #isBusy = false
+
+  constructor(bus: object, options: HubOptions, store: Store) {
+    this.store = store
+    this.memory = BusMemory.of(store.ring, this.#subscribers.all, store.isInBudget)
+    this.#options = options
+    // The options of a bus with a backend declare a handler that takes its diagnostics too.
+    this.#handlers = options.onDiagnostic ? [options.onDiagnostic as DiagnosticHandler] : []
+    // Not a class member, which would put internal types into the public declarations.
+    Object.defineProperty(bus, HUB, { value: this, configurable: true })
+  }
+
+  get ended(): boolean {
+    return this.#ended
+  }
+
+  get closed(): boolean {
+    return this.#closed
+  }
+
+  get isDiscarded(): boolean {
+    return this.#isDiscarded
+  }
+
+  get fannedOutId(): number {
+    return this.#fannedOutId
+  }
+
+  get subscriberCount(): number {
+    return this.#subscribers.all.size
+  }
+
+  /** Whether a subscriber or a listener, such as a projection, follows the bus. */
+  get hasReaders(): boolean {
+    return this.subscriberCount > 0 || this.#eventListeners.size > this.#passiveListeners
+  }
+
+  /** The part of the backend that a wrapper may use too. */
+  get inFlight(): InFlight | undefined {
+    return this.store.backend
+  }
+
+  /** What a write to a closed bus needs to know. `reporting` is the diagnostic that the handlers are being called with. */
+  get state() {
+    return {
+      name: this.#name,
+      successor: this.#successor,
+      wasInterrupted: this.#wasInterrupted,
+      reporting: this.#reporting,
+    }
+  }
+
+  /** The part of `stats()` that is the same on every bus. */
+  stats(): Omit<BusStats, 'published' | 'received' | 'backendAvailable'> {
+    this.flush()
+    const { lastEventId, earliestAvailableId, ring } = this.store
+    return {
+      ...this.#counts,
+      lastEventId,
+      earliestAvailableId,
+      ringEvents: lastEventId + 1 - earliestAvailableId,
+      ringBytes: ring.bytes,
+      subscribers: Array.from(this.#subscribers.all, (reader) => reader.stats),
+    }
+  }
+
+  // Subscribers.
+
+  subscribe(options: SubscribeOptions): Reader {
+    const checked = checkSubscribeOptions(options, this.#options, this.store.epoch)
+    const isOver = this.#closed || checked.signal?.aborted
+    if (!isOver && !this.#ended) this.checkLimit(this.subscriberCount)
+    this.flush()
+    const reader = new Reader(this, checked)
+    this.memory.noteReader()
+    this.#subscribers.add(reader)
+    if (this.subscriberCount === 1) this.noteUse()
+    this.#noteReaders()
+    const cursor = startCursor(checked, this.store)
+    const replay = cursor === undefined ? undefined : reader.resume(cursor, checked.lastEventId === undefined)
+    if (!isOver) replay?.place()
+    if (isOver || this.#ended) reader.close({ drain: !isOver })
+    return reader
+  }
+
+  /** Reports and throws as `subscribe` does if `count` has reached `maxSubscribers`. */
+  checkLimit(count: number): void {
+    const limit = this.#options.maxSubscribers
+    if (count < limit) return
+    this.#counts.refused++
+    this.report({ type: 'subscriber_rejected', limit })
+    throw new SubscriberLimitExceededError(limit)
+  }
+
+  remove(reader: Reader): void {
+    if (!this.#subscribers.delete(reader)) return
+    if (this.subscriberCount === 0) this.noteUse()
+    this.#noteReaders()
+  }
+
+  // Events.
+
+  /** Checks the arguments of `publish`. Returns undefined if they are rejected, or if the bus has ended meanwhile. */
+  admit(
+    input: unknown,
+    options: unknown,
+    measured: boolean | 'json',
+    hasEnded: () => boolean,
+  ): Admitted | undefined {
+    const draft = draftOf(input, measured, this.#options.schemas)
+    const key = idempotencyKeyOf(options, input)
+    // Getters, schemas and `toJSON` have run.
+    if (hasEnded()) return undefined
+    if (draft.id === undefined) return this.reject(draft)
+    return typeof key === 'object' ? this.reject({ ...key, eventType: draft.type }) : { draft, key }
+  }
+
+  /** Counts an input that does not become an event. Without a diagnostic, it is not reported. */
+  reject(rejection?: Diagnostic): undefined {
+    this.#counts.rejected++
+    if (rejection) this.report(rejection)
+  }
+
+  /** Offers an event to the subscribers that it concerns, after the events that are being fanned out already. */
+  deliver(event: BusEvent, bytes: number): void {
+    if (this.#isBusy) this.#tasks.push(() => this.#fanOut(event, bytes))
+    // There are no readers, as when every client is disconnected.
+    else if (!this.hasReaders) {
+      this.#tellListeners(event)
+      this.#fannedOutId = event.id
+      this.noteUse()
+    } else {
+      this.#isBusy = true
+      this.#fanOut(event, bytes)
+      this.#runTasks()
+    }
+  }
+
+  /** Delivers an ephemeral event and returns it, or reports why the input is none. */
+  publishEphemeral(input: unknown): EphemeralEvent | undefined {
+    const event = ephemeralOf(input, this.#options.schemas)
+    if (!('v' in event)) return this.reject(event)
+    this.deliverEphemeral(event)
+    return event
+  }
+
+  deliverEphemeral(event: EphemeralEvent): void {
+    this.inTurn(() => {
+      for (const reader of this.#subscribers.find(event as unknown as BusEvent)) reader.offerEphemeral(event)
+    })
+  }
+
+  /** The store has lost events, and continues after them with another ring. */
+  restart(gap: StateResyncRequired): void {
+    this.memory.setRing(this.store.ring)
+    this.#fannedOutId = gap.data.earliestAvailableId - 1
+    this.#tellListeners(gap)
+    for (const reader of this.#subscribers.all) reader.restart(gap)
+  }
+
+  /** Delivers the events that the store holds back until the end of the turn. */
+  flush(): void {
+    this.store.settle()
+  }
+
+  /** A frame's encoding cache. Only the bundle that created the frame can read its private field. */
+  cacheOf(frame: Frame): EncodingCache {
+    return cacheOf(frame)
+  }
+
+  /** Runs a task now, or after the fan-out under way. */
+  inTurn(task: () => void): void {
+    this.#tasks.push(task)
+    if (!this.#isBusy) this.#runTasks()
+  }
+
+  // Diagnostics.
+
+  /** Passes a diagnostic to the handlers, after the fan-out under way. Without any it is printed, unless `isHandled`. */
+  report(diagnostic: AnyDiagnostic, isHandled = false): void {
+    this.inTurn(() => {
+      if (this.#handlers.length === 0 && !isHandled) printDiagnostic(diagnostic, this.#name)
+      this.#reporting = diagnostic
+      for (const handler of this.#handlers) callSafely(() => handler(diagnostic), 'onDiagnostic')
+      this.#reporting = undefined
+    })
+  }
+
+  /** Counts and reports a control frame that a subscriber was given. */
+  announce(
+    count: 'evicted' | 'warned' | 'resyncs',
+    { type, data }: ControlFrame,
+    label?: string,
+    isHandled = false,
+  ): void {
+    this.#counts[count]++
+    this.report({ type, data, ...(label !== undefined && { label }) } as Diagnostic, isHandled)
+  }
+
+  // The end.
+
+  /** Closes every subscription, after what was published before. */
+  end(): void {
+    this.#ended = true
+    this.#noteReaders()
+    this.inTurn(() => this.#closeReaders(true))
+  }
+
+  close(drain: boolean): void {
+    this.#successor = undefined
+    // Nothing is left to close, and nothing is to be dropped.
+    if (drain && this.#closed) return
+    const hadEnded = drain && this.#ended
+    this.#ended = this.#closed = true
+    this.#wasInterrupted ??= !hadEnded
+    // Before backlogs are discarded, since streams may have deferred their reads.
+    for (const listener of this.#closeListeners) listener(hadEnded)
+    this.#isDiscarded ||= !drain
+    if (!drain) this.#closeReaders(false)
+    this.end()
+  }
+
+  /** The next publish is late on purpose, so a closed bus must not warn of it. */
+  expectLatePublish(): void {
+    this.#wasInterrupted = false
+  }
+
+  // Listeners and registries.
+
+  /**
+   * Calls back when the bus closes. `hadEnded` means that it ended first, so reading to the end yields all its events.
+   * Returns a function that removes the callback.
+   */
+  onClose(callback: (hadEnded: boolean) => void): () => void {
+    this.#closeListeners.add(callback)
+    return () => this.#closeListeners.delete(callback)
+  }
+
+  /**
+   * Reports whether the bus has subscribers: immediately, when the first one joins, when the last one leaves, and for each
+   * event published without subscribers.
+   */
+  onUse(callback: (isSubscribed: boolean) => void): void {
+    this.#useListeners.add(callback)
+    callback(this.subscriberCount > 0)
+  }
+
+  /** Calls the callbacks of `onUse`. */
+  noteUse(): void {
+    if (this.#useListeners.size === 0) return
+    for (const listener of this.#useListeners) listener(this.subscriberCount > 0)
+  }
+
+  /**
+   * Calls back with each event before subscribers receive it, and with a resync frame if the bus loses events. The callback
+   * must not throw. Returns a function that removes it. A `passive` listener lets the bus stay idle, and must not publish.
+   */
+  onEvent(callback: (frame: BusEvent | StateResyncRequired) => void, mode?: 'passive'): () => void {
+    this.#eventListeners.add(callback)
+    if (mode === 'passive') this.#passiveListeners++
+    this.#noteReaders()
+    return () => {
+      if (this.#eventListeners.delete(callback) && mode === 'passive') this.#passiveListeners--
+      this.#noteReaders()
+    }
+  }
+
+  /** Tells the bus its name in a registry, whose handler gets its diagnostics too, and whose limit decides `isInBudget`. */
+  register(name: string, onDiagnostic: DiagnosticHandler | undefined, isInBudget: boolean): void {
+    this.#name ??= name
+    this.memory.coverRing(isInBudget)
+    if (onDiagnostic) this.#handlers = [...this.#handlers, onDiagnostic]
+  }
+
+  /** Counts the events in memory toward a registry's limit, unless they count toward one already. */
+  joinBudget(budget: RingBudget): void {
+    this.memory.join(budget)
+  }
+
+  /** For a bus that its registry has closed for idleness. Another `close` ends that. */
+  forwardTo(successor: Successor): void {
+    this.#successor = successor
+  }
+
+  #fanOut(event: BusEvent, bytes: number): void {
+    this.#tellListeners(event)
+    if (this.subscriberCount === 0) this.noteUse()
+    this.#subscribers.offer(event, bytes)
+    this.#fannedOutId = event.id
+  }
+
+  #tellListeners(frame: BusEvent | StateResyncRequired): void {
+    if (this.#eventListeners.size === 0) return
+    for (const listener of this.#eventListeners) listener(frame)
+  }
+
+  #noteReaders(): void {
+    // A projection may follow an ended bus, but safety checks would compete with the pending publishes.
+    this.store.setIdle?.(this.#ended || !this.hasReaders)
+  }
+
+  #closeReaders(drain: boolean): void {
+    for (const reader of this.#subscribers.all) reader.close({ drain })
+  }
+
+  /** Runs the tasks on the list, and those that they add to it. */
+  #runTasks(): void {
+    if (this.#tasks.length > 0) {
+      this.#isBusy = true
+      for (const task of this.#tasks) task()
+      this.#tasks = []
+    }
+    this.#isBusy = false
+  }
+}

@@ -1,0 +1,59 @@
+/* What differs between the buses, as their hub sees it: where the retained events are. */
+
+import type { Backend } from './backend.ts'
+import type { CheckedBusOptions } from './options.ts'
+import { type Replay, type ReplayReader, type RetainedRange, RingReplay } from './replay.ts'
+import { EventRing } from './ring.ts'
+
+/** Reading its members delivers no events, so that is safe within a fan-out. */
+export interface Store extends RetainedRange {
+  /** The events in memory. A budget may drop the oldest at any time, and a shared log replaces the ring after a gap. */
+  readonly ring: EventRing
+  /** Whether the memory budget covers the ring, unless a registry decides that. */
+  readonly isInBudget: boolean
+  /** The bus's option, or `Infinity`. */
+  readonly maxAgeMs: number
+  readonly backend?: Backend
+  /** A replay of the events after `cursor` that are retained now. It needs `begin` or `place`. */
+  open(reader: ReplayReader, cursor: number, hasNoCursor: boolean): Replay
+  /** Delivers the events that it holds back until the end of the turn. */
+  settle(): void
+  /** Called when it may have changed whether anybody follows the bus. */
+  setIdle?(isIdle: boolean): void
+}
+
+/** A key for the options of an `EventBus`, by which this package gives it another store. */
+export const STORE: unique symbol = /* @__PURE__ */ Symbol('store')
+
+export interface StoreOption {
+  readonly [STORE]?: (options: CheckedBusOptions) => Store
+}
+
+export class MemoryStore implements Store {
+  readonly epoch: string
+  readonly maxAgeMs: number
+  readonly isInBudget: boolean
+  readonly ring: EventRing
+
+  constructor(options: CheckedBusOptions, isInBudget: boolean, ring: EventRing = new EventRing(options)) {
+    this.epoch = options.epoch
+    this.maxAgeMs = options.maxAgeMs
+    this.isInBudget = isInBudget
+    this.ring = ring
+  }
+
+  get lastEventId(): number {
+    return this.ring.lastId
+  }
+
+  get earliestAvailableId(): number {
+    this.ring.expire()
+    return this.ring.earliestId
+  }
+
+  open(reader: ReplayReader, cursor: number, hasNoCursor: boolean): Replay {
+    return new RingReplay(this, reader, cursor, hasNoCursor)
+  }
+
+  settle(): void {}
+}

@@ -1,0 +1,52 @@
+/* The open readers of one bus, and which of them an event may concern. */
+
+import type { BusEvent } from './event.ts'
+import type { FilterIndex } from './filter-index.ts'
+import type { Reader } from './reader.ts'
+
+export class Subscribers {
+  readonly all = new Set<Reader>()
+  /** Those whose filter carries no index, and which are offered every event. Rebuilt after one joins or leaves. */
+  #unindexed: readonly Reader[] | undefined
+  /** The indexes of the others, by the factory that their filters share. */
+  readonly #indexes = new Map<() => FilterIndex, FilterIndex>()
+  readonly #unindexedSet = new Set<Reader>()
+
+  add(reader: Reader): void {
+    const { filter } = reader.options
+    this.all.add(reader)
+    if (filter?.busIndex) {
+      const index = this.#indexes.get(filter.busIndex) ?? filter.busIndex()
+      this.#indexes.set(filter.busIndex, index)
+      index.add(reader, filter)
+    } else {
+      this.#unindexedSet.add(reader)
+      this.#unindexed = undefined
+    }
+  }
+
+  /** Returns false for a reader that was deleted before. */
+  delete(reader: Reader): boolean {
+    const { filter } = reader.options
+    if (!this.all.delete(reader)) return false
+    if (filter?.busIndex) this.#indexes.get(filter.busIndex)?.delete(reader, filter)
+    else if (this.#unindexedSet.delete(reader)) this.#unindexed = undefined
+    return true
+  }
+
+  offer(event: BusEvent, bytes: number): void {
+    // An array, since a walk over the set takes twice as long.
+    this.#unindexed ??= [...this.#unindexedSet]
+    for (const reader of this.#unindexed) reader.offer(event, bytes)
+    if (this.#indexes.size === 0) return
+    for (const index of this.#indexes.values()) {
+      for (const reader of index.find(event) as readonly Reader[]) reader.offer(event, bytes)
+    }
+  }
+
+  /** As a new array, which later subscribers do not join. */
+  find(event: BusEvent): Reader[] {
+    const indexed = Array.from(this.#indexes.values(), (index) => index.find(event) as readonly Reader[])
+    return [...this.#unindexedSet].concat(...indexed)
+  }
+}
