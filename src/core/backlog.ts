@@ -7,31 +7,49 @@ import type { BusEvent, Frame } from './event.ts'
 const SPARE_SLOTS = 64
 
 export class Backlog {
-  /** The number of events. */
-  size = 0
-  /** Their bytes; 0 where events are not measured. */
+  /** The bytes of the events; 0 where those are not measured. */
   bytes = 0
   // A plain array, which a batch can take over as it is. A ring buffer was slower, an object for each frame much slower.
   #frames: (Frame | undefined)[] = []
   #head = 0
+  #controlFrames = 0
+  #isShared = false
+
+  /** The number of events. */
+  get size(): number {
+    return this.#frames.length - this.#head - this.#controlFrames
+  }
 
   get isEmpty(): boolean {
     return this.#head === this.#frames.length
   }
 
   get hasControlFrames(): boolean {
-    return this.size < this.#frames.length - this.#head
+    return this.#controlFrames > 0
   }
 
   /** `bytes` is the event's `sizeOf`, or 0 on a bus that does not measure. */
   addEvent(event: BusEvent, bytes: number): void {
-    this.size++
     this.bytes += bytes
     this.#frames.push(event)
   }
 
   addControlFrame(frame: Frame): void {
+    this.#controlFrames++
     this.#frames.push(frame)
+  }
+
+  /** An empty backlog becomes a view of these events, from the last one on. It grows with them. Nothing may be added until `unshare`. */
+  share(events: BusEvent[]): void {
+    this.#frames = events
+    this.#head = events.length - 1
+    this.#isShared = true
+  }
+
+  unshare(): void {
+    this.#frames = this.#frames.slice(this.#head)
+    this.#head = 0
+    this.#isShared = false
   }
 
   /** The frame that is `at` places behind the next one. */
@@ -48,12 +66,11 @@ export class Backlog {
   /** Removes the next frame. There must be one. */
   shift(): Frame {
     const frames = this.#frames
-    const frame = frames[this.#head] as Frame
-    frames[this.#head++] = undefined
-    if (frame.id !== undefined) {
-      this.size--
-      if (this.bytes > 0) this.bytes -= sizeOf(frame as BusEvent)
-    }
+    const frame = frames[this.#head++] as Frame
+    if (this.#isShared) return frame
+    frames[this.#head - 1] = undefined
+    if (frame.id === undefined) this.#controlFrames--
+    else if (this.bytes > 0) this.bytes -= sizeOf(frame as BusEvent)
     if (this.#head === frames.length) this.clear()
     else if (this.#head * 2 >= frames.length + SPARE_SLOTS) {
       frames.splice(0, this.#head)
@@ -65,20 +82,24 @@ export class Backlog {
   /** Removes the next frames if they are exactly these events. */
   skip(events: readonly BusEvent[]): boolean {
     const frames = this.#frames
-    for (let at = 0; at < events.length; at++) if (frames[this.#head + at] !== events[at]) return false
-    if (this.#head + events.length === frames.length) this.clear()
+    const head = this.#head
+    for (let at = 0; at < events.length; at++) if (frames[head + at] !== events[at]) return false
+    if (this.#isShared) this.#head += events.length
+    else if (head + events.length === frames.length) this.clear()
     else for (const _ of events) this.shift()
     return true
   }
 
+  /** It must not be shared. */
   takeAll(): Frame[] {
     const frames = this.#head === 0 ? this.#frames : this.#frames.slice(this.#head)
     this.clear()
     return frames as Frame[]
   }
 
+  /** It must not be shared. */
   clear(): void {
     this.#frames = []
-    this.#head = this.size = this.bytes = 0
+    this.#head = this.#controlFrames = this.bytes = 0
   }
 }

@@ -3,6 +3,10 @@
 import type { BusEvent } from './event.ts'
 import type { FilterIndex } from './filter-index.ts'
 import type { Reader } from './reader.ts'
+import { SharedRun } from './shared-run.ts'
+
+/** With fewer readers, sharing their backlogs costs more than it saves. */
+const MIN_CROWD = 32
 
 export class Subscribers {
   readonly all = new Set<Reader>()
@@ -11,6 +15,8 @@ export class Subscribers {
   /** The indexes of the others, by the factory that their filters share. */
   readonly #indexes = new Map<() => FilterIndex, FilterIndex>()
   readonly #unindexedSet = new Set<Reader>()
+  /** Its places are those in `#unindexed`. */
+  #run: SharedRun | undefined
 
   add(reader: Reader): void {
     const { filter } = reader.options
@@ -21,7 +27,7 @@ export class Subscribers {
       index.add(reader, filter)
     } else {
       this.#unindexedSet.add(reader)
-      this.#unindexed = undefined
+      this.#unindexed = this.#run = undefined
     }
   }
 
@@ -30,18 +36,30 @@ export class Subscribers {
     const { filter } = reader.options
     if (!this.all.delete(reader)) return false
     if (filter?.busIndex) this.#indexes.get(filter.busIndex)?.delete(reader, filter)
-    else if (this.#unindexedSet.delete(reader)) this.#unindexed = undefined
+    else if (this.#unindexedSet.delete(reader)) this.#unindexed = this.#run = undefined
     return true
   }
 
   offer(event: BusEvent, bytes: number): void {
     // An array, since a walk over the set takes twice as long.
     this.#unindexed ??= [...this.#unindexedSet]
-    for (const reader of this.#unindexed) reader.offer(event, bytes)
+    if (this.#unindexed.length >= MIN_CROWD && bytes === 0) this.#offerToCrowd(this.#unindexed, event)
+    else for (const reader of this.#unindexed) reader.offer(event, bytes)
     if (this.#indexes.size === 0) return
     for (const index of this.#indexes.values()) {
       for (const reader of index.find(event) as readonly Reader[]) reader.offer(event, bytes)
     }
+  }
+
+  #offerToCrowd(readers: readonly Reader[], event: BusEvent): void {
+    const run = this.#run?.takesMore ? this.#run : new SharedRun(readers.length)
+    const count = run.add(event)
+    const { taken } = run
+    this.#run = run
+    for (let place = 0; place < readers.length; place++) {
+      if ((taken[place] as number) < count) (readers[place] as Reader).offerShared(event, run, place)
+    }
+    if (!run.takesMore) this.#run = undefined
   }
 
   /** As a new array, which later subscribers do not join. */
