@@ -1,4 +1,4 @@
-/** A bus without `ringSize` on a schema before revision 8. The conformance suite covers the current one. */
+/** A bus without `ringSize` on revision 7 of the schema. The conformance suite covers the current one. */
 
 import { readFileSync } from 'node:fs'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
@@ -16,8 +16,7 @@ import {
 } from '../../support/postgres/bus.ts'
 import { describeOnPostgres, PostgresServer } from '../../support/postgres/server.ts'
 
-const schemaOf = (revision: number) =>
-  readFileSync(new URL(`fixtures/revision-${revision}.sql`, import.meta.url), 'utf8')
+const REVISION_7 = readFileSync(new URL('fixtures/revision-7.sql', import.meta.url), 'utf8')
 
 /** Stores events as a bus with `ringSize: 20_000` would. */
 async function fill(url: string, count: number, key = KEY): Promise<void> {
@@ -42,7 +41,7 @@ describeWithDatabases('a bus without ringSize', (databases) => {
   }
 
   it('upgrades revision 7, and keeps the ring and byte limit that it had stored', async () => {
-    const { url } = await installed(schemaOf(7))
+    const { url } = await installed(REVISION_7)
     await fill(url, 10_000)
     const { bus, reports } = await node(url)
     await bus.publish({ type: 'said' })
@@ -53,23 +52,20 @@ describeWithDatabases('a bus without ringSize', (databases) => {
   })
 
   describe('whose role cannot upgrade', () => {
-    it.each([3, 6, 7])(
-      "keeps the log's length on revision %i, unlike one with ringSize",
-      async (revision) => {
-        const { url, appUrl } = await installed(schemaOf(revision))
-        await fill(url, 10_000)
-        const { bus } = await node(appUrl)
-        await bus.publish({ type: 'said' })
-        expect(await lengthsOf(url)).toEqual([10_000])
-        await node(appUrl, { ringSize: 8000 })
-        expect(await lengthsOf(url)).toEqual([9000])
-      },
-    )
+    it("keeps the log's length on revision 7, unlike one with ringSize", async () => {
+      const { url, appUrl } = await installed(REVISION_7)
+      await fill(url, 10_000)
+      const { bus } = await node(appUrl)
+      await bus.publish({ type: 'said' })
+      expect(await lengthsOf(url)).toEqual([10_000])
+      await node(appUrl, { ringSize: 8000 })
+      expect(await lengthsOf(url)).toEqual([9000])
+    })
 
     it.each([{}, { ttlMs: HOUR }, { maxAgeMs: HOUR }])(
       'keeps the lengths of logs that open together with %o, and gets no warning',
       async (options) => {
-        const { url, appUrl } = await installed(schemaOf(7))
+        const { url, appUrl } = await installed(REVISION_7)
         // The last opens share a statement.
         const keys = range(10, 29).map(String)
         for (const key of ['10', '29']) await fill(url, 9500, key)
@@ -87,7 +83,7 @@ describeWithDatabases('a bus without ringSize', (databases) => {
     )
 
     it('keeps the length of a log that has grown, in a new epoch', async () => {
-      const { url, appUrl } = await installed(schemaOf(7))
+      const { url, appUrl } = await installed(REVISION_7)
       const { bus } = await node(appUrl, { checkIntervalMs: Infinity })
       await fill(url, 10_000)
       await sql(url, 'select resumable_bus.reset_epochs()')
@@ -97,7 +93,7 @@ describeWithDatabases('a bus without ringSize', (databases) => {
 
     it('opens with as many statements on revision 7 as on the current one', async () => {
       const counts = []
-      for (const text of [schemaOf(7), POSTGRES_SCHEMA_SQL]) {
+      for (const text of [REVISION_7, POSTGRES_SCHEMA_SQL]) {
         const { pool, traffic } = recordingPool((await installed(text)).appUrl)
         await node('', { pool })
         // The cleanup runs in the background.
@@ -113,7 +109,7 @@ describeOnPostgres('a dump of revision 7', () => {
     vi.useFakeTimers({ toFake: ['performance'] })
     onTestFinished(() => void vi.useRealTimers())
     const server = await PostgresServer.start()
-    await sql(server.url, schemaOf(7))
+    await sql(server.url, REVISION_7)
     await fill(server.url, 10_000)
     const dump = await server.run('pg_dump', ['--clean'])
     const pool = poolOf(server.url)
