@@ -1,8 +1,6 @@
 /* The SQLite libraries that a user or a runtime may have, after the part of their interface that they share. */
 
 import { statSync } from 'node:fs'
-import Module from 'node:module'
-import { resolve } from 'node:path'
 import { wrongType } from '../../util/check.ts'
 import { SqliteBusError } from './errors.ts'
 
@@ -41,24 +39,16 @@ type Library = Record<string, new (file: string) => SqliteDatabase>
 export function openFile(file: string): SqliteDatabase {
   const isBun = 'Bun' in globalThis
   const library = isBun ? 'bun:sqlite' : 'node:sqlite'
-  let loaded: Library
-  try {
-    // Loaded here, and not imported: the package must load where the runtime has no SQLite.
-    loaded = loadBuiltin(library) as Library
-  } catch (error) {
+  // Loaded here, and not imported: the package must load where the runtime has no SQLite.
+  const loaded = process.getBuiltinModule?.(library) as Library | undefined
+  if (!loaded) {
     throw new SqliteBusError(
       'sqlite_missing',
-      'file requires Node 22.13 or later, Deno or Bun. On other runtimes, pass an open better-sqlite3 or libsql connection as database',
-      error,
+      'file requires Node 22.13 or later, Deno, or Bun 1.4 or later. On other runtimes, pass an open better-sqlite3 or libsql connection as database',
     )
   }
   const Database = loaded[isBun ? 'Database' : 'DatabaseSync'] as Library[string]
   return new Database(file)
-}
-
-/** Older versions of Bun have no `getBuiltinModule`. webpack would replace a direct call of `createRequire`, with a warning. */
-function loadBuiltin(name: string): unknown {
-  return process.getBuiltinModule?.(name) ?? Reflect.get(Module, 'createRequire')(resolve('events'))(name)
 }
 
 export function checkDatabase(database: SqliteDatabase): void {

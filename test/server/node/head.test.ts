@@ -108,19 +108,6 @@ it('a plain stream needs no `getHeader`, which a mock response may lack', async 
   expect(socket.received.ids).toEqual([1])
 })
 
-describe('over HTTP/2', () => {
-  it('headers need no `appendHeader`, which its responses have only from Node 20.12 on', async () => {
-    const server = await serveBus(
-      makeBus(),
-      { headers: { 'Set-Cookie': 'c=3' } },
-      { http2: true, before: (_req, res) => Object.assign(res, { appendHeader: undefined }) },
-    )
-    const client = await http2Open(server.port)
-    expect(client.status).toBe(200)
-    expect(client.headers.get('set-cookie')).toBe('c=3')
-  })
-})
-
 describe('an answer to OPTIONS', () => {
   it('leaves to a middleware for CORS what it allows', async () => {
     const server = await serveBus(
