@@ -11,9 +11,6 @@ const shows = (page: Page, text: string) =>
 
 describe.each(ORDERS)('%s clients with the %s bridge', (clients, bridge) => {
   describe.each(SETUPS)('version $version over $transport', (setup) => {
-    /** The bridge of e65251c does not share version 2 agents. */
-    const isShared = bridge !== 'e65251c' || setup.version === 1
-
     async function startTurn(options?: DeploymentOptions) {
       const site = new Deployment(setup, {
         clients: packageOf(clients).acp,
@@ -57,42 +54,40 @@ describe.each(ORDERS)('%s clients with the %s bridge', (clients, bridge) => {
       await expectNextTurn(site, page)
     })
 
-    if (isShared) {
-      test('a turn and its permission request survive a reload', async () => {
-        const { site, agent, page } = await startTurn()
-        const id = agent.requestPermission()
-        const reloaded = await site.reload(page)
-        await until(() => reloaded.pendingRequests.length === 1)
-        expect(reloaded.status).toMatchObject({ text: '[go]one ', isWorking: true })
-        reloaded.select('yes')
-        await until(() => agent.responsesTo(id).length === 1)
-        agent.finish()
-        await until(() => !reloaded.isWorking)
-        await expectNextTurn(site, reloaded)
-        expect(agent.signals).toHaveLength(1)
-      })
+    test('a turn and its permission request survive a reload', async () => {
+      const { site, agent, page } = await startTurn()
+      const id = agent.requestPermission()
+      const reloaded = await site.reload(page)
+      await until(() => reloaded.pendingRequests.length === 1)
+      expect(reloaded.status).toMatchObject({ text: '[go]one ', isWorking: true })
+      reloaded.select('yes')
+      await until(() => agent.responsesTo(id).length === 1)
+      agent.finish()
+      await until(() => !reloaded.isWorking)
+      await expectNextTurn(site, reloaded)
+      expect(agent.signals).toHaveLength(1)
+    })
 
-      test('a page shares its session with a page of the other release', async () => {
-        const { site, agent, page } = await startTurn()
-        const tab = await site.join({ clients: packageOf(bridge).acp })
-        agent.finish()
-        await until(() => !tab.isWorking)
-        await expectNextTurn(site, tab)
-        await shows(page, '[go]one [more]done')
-      })
+    test('a page shares its session with a page of the other release', async () => {
+      const { site, agent, page } = await startTurn()
+      const tab = await site.join({ clients: packageOf(bridge).acp })
+      agent.finish()
+      await until(() => !tab.isWorking)
+      await expectNextTurn(site, tab)
+      await shows(page, '[go]one [more]done')
+    })
 
-      test('a page that returns after the grace period catches up on a running turn', async () => {
-        const { site, agent, page, response } = await startTurn({ sessionGraceMs: 20, connectionGraceMs: 20 })
-        page.network.goOffline()
-        await until(() => site.bridge.stats().connections === 0)
-        agent.say('two')
-        page.network.goOnline()
-        await shows(page, '[go]one two')
-        agent.finish()
-        expect(await response).toHaveProperty('result')
-        await expectNextTurn(site, page)
-      })
-    }
+    test('a page that returns after the grace period catches up on a running turn', async () => {
+      const { site, agent, page, response } = await startTurn({ sessionGraceMs: 20, connectionGraceMs: 20 })
+      page.network.goOffline()
+      await until(() => site.bridge.stats().connections === 0)
+      agent.say('two')
+      page.network.goOnline()
+      await shows(page, '[go]one two')
+      agent.finish()
+      expect(await response).toHaveProperty('result')
+      await expectNextTurn(site, page)
+    })
 
     test('a page reloads after it has closed its connection', async () => {
       const { site, agent, page } = await startTurn()

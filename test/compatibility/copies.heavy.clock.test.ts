@@ -1,20 +1,41 @@
 /**
- * Two releases in one process, as when a dependency brings its own copy. They call each other's internal members by name. Many of those
- * are optional, so each test checks an effect that would be missing after a rename.
+ * Two copies of one release in a process, as when an app uses both `import` and `require`. They share no class and no module state,
+ * so each test checks an effect that would be missing if one copy did not recognize the other's objects.
  */
 
 import { copyFileSync } from 'node:fs'
-import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import type { SqliteBus } from '../../src/backends/sqlite/index.ts'
 import type { BusEvent, BusLike, BusRegistryOptions } from '../../src/index.ts'
+import { range } from '../support/bus/frames.ts'
 import { passWithTurns } from '../support/clock.ts'
 import { fakeClock } from '../support/http/surfaces.ts'
 import { MemoryServer } from '../support/log/memory-log.ts'
 import { TestFile } from '../support/sqlite/bus.ts'
 import { until } from '../support/until.ts'
-import { ORDERS, useVersions } from './rolling-deploy.ts'
-import { closedAfterTest } from './stored-data.ts'
+import { closedAfterTest, replayOf } from './stored-data.ts'
 
-const packageOf = useVersions()
+async function loadCopy() {
+  vi.resetModules()
+  return {
+    client: await import('../../src/client/index.ts'),
+    core: await import('../../src/index.ts'),
+    log: await import('../../src/backends/log/index.ts'),
+    sqlite: await import('../../src/backends/sqlite/index.ts'),
+    state: await import('../../src/extensions/state/index.ts'),
+    web: await import('../../src/server/web/index.ts'),
+  }
+}
+
+/** The copy that creates the buses, and the one that uses them. */
+let owner: Awaited<ReturnType<typeof loadCopy>>
+let user: typeof owner
+
+beforeAll(async () => {
+  owner = await loadCopy()
+  user = await loadCopy()
+  expect(user.core.EventBus).not.toBe(owner.core.EventBus)
+})
 
 const counting = { initial: 0, reduce: (count: number) => count + 1 }
 const stored = { ...counting, storeAs: 'count' }
@@ -26,18 +47,12 @@ const idsIn = (text: string) => Array.from(text.matchAll(/^data: \{"id":(\d+)/gm
 
 beforeEach(() => void fakeClock())
 
-describe.each(ORDERS)('a bus of the %s version, used by the %s one', (ownerName, userName) => {
-  const owner = () => packageOf(ownerName)
-  const user = () => packageOf(userName)
-  /** e65251c lacks history, trims, ages, outages, idle buses, and a registry's diagnostics and late publishes. */
-  const hasLaterHooks = ![ownerName, userName].includes('e65251c')
-  const hasStateLog = hasLaterHooks && ![ownerName, userName].includes('1925ab1')
-
-  const inMemory = (options: object = {}) => closedAfterTest(new (owner().core.EventBus)(options))
+describe('a bus of another copy', () => {
+  const inMemory = (options: object = {}) => closedAfterTest(new owner.core.EventBus(options))
   const inFile = (file: TestFile, options: object = {}) =>
-    closedAfterTest(owner().sqlite.createSqliteBus({ ...file.source, key: 'bus', ...options }))
+    closedAfterTest(owner.sqlite.createSqliteBus({ ...file.source, key: 'bus', ...options }))
   const onLog = async (server: MemoryServer, options: object = {}) =>
-    closedAfterTest(await owner().log.createLogBus(server.log(), options))
+    closedAfterTest(await owner.log.createLogBus(server.log(), options))
 
   /** Returns a function that opens the same stream on each call, unless that is in memory. */
   function storage(backend: string): (options?: object) => Promise<BusLike> {
@@ -47,20 +62,20 @@ describe.each(ORDERS)('a bus of the %s version, used by the %s one', (ownerName,
   }
 
   function registryOf<Made extends BusLike | Promise<BusLike>>(options: BusRegistryOptions<Made>) {
-    const registry = new (user().core.BusRegistry)(options)
+    const registry = new user.core.BusRegistry(options)
     onTestFinished(() => registry.close())
     return registry
   }
 
   async function project(bus: BusLike, options: object = {}) {
-    const projection = user().state.createProjection(bus, { ...counting, ...options })
+    const projection = user.state.createProjection(bus, { ...counting, ...options })
     await projection.ready
     return projection
   }
 
   function serve(bus: BusLike, { after, ...options }: { after?: number; [option: string]: unknown } = {}) {
     const headers = after === undefined ? {} : { 'last-event-id': `${bus.epoch}:${after}` }
-    return user().web.sseResponse(bus, new Request('http://localhost/', { headers }), options)
+    return user.web.sseResponse(bus, new Request('http://localhost/', { headers }), options)
   }
 
   function follow(response: Response) {
@@ -106,12 +121,10 @@ describe.each(ORDERS)('a bus of the %s version, used by the %s one', (ownerName,
       expect(idsIn(client.text)).toEqual([2, 3, 4])
     })
 
-    if (!hasLaterHooks) return
-
     test('readHistory pages through it', async () => {
       const bus = await storage(backend)()
       const events = await publish(bus, 5)
-      expect(await user().core.readHistory(bus, { before: 5, limit: 2 })).toMatchObject({
+      expect(await user.core.readHistory(bus, { before: 5, limit: 2 })).toMatchObject({
         events: events.slice(2, 4),
         hasMore: true,
         truncated: false,
@@ -119,9 +132,9 @@ describe.each(ORDERS)('a bus of the %s version, used by the %s one', (ownerName,
     })
   })
 
-  test('maxTotalBytes drops the oldest events across buses of both versions', async () => {
+  test('maxTotalBytes drops the oldest events across buses of both copies', async () => {
     const registry = registryOf({
-      create: (name): BusLike => (name === 'own' ? new (user().core.EventBus)() : inMemory()),
+      create: (name): BusLike => (name === 'own' ? new user.core.EventBus() : inMemory()),
       maxTotalBytes: 100_000,
     })
     const [foreign, own] = [registry.get('foreign'), registry.get('own')]
@@ -148,8 +161,6 @@ describe.each(ORDERS)('a bus of the %s version, used by the %s one', (ownerName,
       expect(reduce).toHaveBeenCalledOnce()
     })
 
-    if (!hasLaterHooks) return
-
     test('a stored state survives a trim', async () => {
       const open = storage(backend)
       const bus = await open()
@@ -165,7 +176,7 @@ describe.each(ORDERS)('a bus of the %s version, used by the %s one', (ownerName,
       const bus = await registry.get('room')
       const events = await publish(bus, 10, 'x'.repeat(10_000))
       expect(registry.stats().totalBytes).toSatisfy((bytes: number) => bytes > 0 && bytes <= 100_000)
-      expect((await user().core.readHistory(bus)).events).toEqual(events)
+      expect((await user.core.readHistory(bus)).events).toEqual(events)
     })
 
     test('a publish reaches the next bus after a registry has closed the idle one', async () => {
@@ -255,24 +266,21 @@ describe.each(ORDERS)('a bus of the %s version, used by the %s one', (ownerName,
     expect(onClose.mock.calls).toMatchObject([[{ reason: 'evicted' }]])
   })
 
-  test('a store reads a channel, whose server sends a projection of the other version', async () => {
+  test('a store reads a channel, whose server sends a projection of the other copy', async () => {
     const bus = inMemory()
-    const snapshot = owner().state.createProjection(bus, counting)
+    const snapshot = owner.state.createProjection(bus, counting)
     await publish(bus, 2)
-    using channels = owner().client.connectChannels('http://localhost/', {
+    using channels = owner.client.connectChannels('http://localhost/', {
       fetch: async (url, init) =>
-        user().web.channelsResponse(() => ({ bus, snapshot }), new Request(url, init)),
+        user.web.channelsResponse(() => ({ bus, snapshot }), new Request(url, init)),
     })
     const onRetry = vi.fn()
-    const store = user().state.createStore(channels.channel('room'), { ...counting, onRetry })
+    const store = user.state.createStore(channels.channel('room'), { ...counting, onRetry })
     onTestFinished(store.close)
     for (let step = 0; step < 3; step++) await passWithTurns(3000)
     expect([store.status, store.getSnapshot()]).toEqual(['live', 2])
-    // A channel of e65251c lacks `announcesReplayEnd`, which costs the store a reconnect.
-    if (ownerName !== 'e65251c') expect(onRetry).not.toHaveBeenCalled()
+    expect(onRetry).not.toHaveBeenCalled()
   })
-
-  if (!hasLaterHooks) return
 
   test('a registry receives its diagnostics, with its name', () => {
     const onDiagnostic = vi.fn()
@@ -297,7 +305,7 @@ describe.each(ORDERS)('a bus of the %s version, used by the %s one', (ownerName,
   test('a projection is ready only after an idle bus has caught up', async () => {
     const server = new MemoryServer({ hint: () => 'nothing' })
     const idle = closedAfterTest(
-      await owner().log.createLogBus({ ...server.log(), isPaused: true }, { checkIntervalMs: 60_000 }),
+      await owner.log.createLogBus({ ...server.log(), isPaused: true }, { checkIntervalMs: 60_000 }),
     )
     await passWithTurns(1000)
     await publish(await onLog(server), 2)
@@ -338,8 +346,6 @@ describe.each(ORDERS)('a bus of the %s version, used by the %s one', (ownerName,
     expect([await valueFrom(bus.epoch), await valueFrom('unrelated')]).toEqual([101, 3])
   })
 
-  if (!hasStateLog) return
-
   test.each([{ ringSize: 10 }, { maxRingBytes: 40_000 }])(
     'storeAs saves without its timer once a burst fills half of a log with %o',
     async (limit) => {
@@ -369,5 +375,33 @@ describe.each(ORDERS)('a bus of the %s version, used by the %s one', (ownerName,
     await writer.close()
     expect(behind.lastEventId).toBe(0)
     expect((await project(behind, stored)).value).toBe(3)
+  })
+})
+
+describe('a SQLite file that both copies open', () => {
+  const open = (copy: typeof owner, file: TestFile, options: object = {}) =>
+    closedAfterTest(copy.sqlite.createSqliteBus({ ...file.source, key: 'bus', ...options })) as SqliteBus
+  const pay = (bus: SqliteBus, idempotencyKey: string) =>
+    bus.publish({ type: 'paid', data: 1 }, { idempotencyKey })
+
+  test('serves a long log to both', async () => {
+    const file = TestFile.forTest()
+    const writer = file.open()
+    for (let n = 0; n < 30; n++) writer.publish({ type: 'line', data: 'x'.repeat(70_000) })
+    file.close()
+    const buses = [open(owner, file), open(user, file)]
+    for (const bus of buses) bus.publish({ type: 'line' })
+    for (const bus of buses)
+      expect((await replayOf(bus, bus.epoch)).map(({ id }) => id)).toEqual(range(1, 32))
+  })
+
+  test('shares idempotency keys and trims', () => {
+    const file = TestFile.forTest()
+    const [a, b] = [open(owner, file, { maxAgeMs: 60_000 }), open(user, file, { maxAgeMs: 60_000 })]
+    expect([pay(a, 'a'), pay(b, 'a'), pay(b, 'b'), pay(a, 'b')].map((event) => event?.id)).toEqual([
+      1, 1, 2, 2,
+    ])
+    b.trim(1)
+    expect(a.earliestAvailableId).toBe(2)
   })
 })

@@ -18,7 +18,6 @@ describe.each(ORDERS)('a client of the %s version and a server of the %s one', (
     const counting = { initial: 0, reduce: (count: number) => count + 1 }
     const bus = new app.core.EventBus()
     const snapshot = app.state.createProjection(bus, counting)
-    // The server of e65251c ignores `maxDurationMs`.
     const endpoint = { retryMs: 1, maxDurationMs: 1000 }
     const server = createServer((req, res) =>
       source === 'stream'
