@@ -41,8 +41,9 @@ function wrap(bus: BusLike): BusLike {
   return new Proxy({}, { get: forward }) as BusLike
 }
 
-/** What also holds on a bus of an earlier release. */
-export function waitingForHandlers({ open, has }: World): void {
+export function handlers(world: World): void {
+  const { open, has } = world
+
   it('finishes a chain whose publishes nobody awaits, and stops nothing', async () => {
     const onDiagnostic = vi.fn()
     const { bus } = await open({ onDiagnostic })
@@ -183,10 +184,6 @@ export function waitingForHandlers({ open, has }: World): void {
     send(bus, 'order', 10)
     expect([await waitForHandlers(handlers, NEVER), printed]).toEqual([true, range(1, 10)])
   })
-}
-
-export function handlers(world: World): void {
-  waitingForHandlers(world)
 
   it('is not delayed by a job that keeps publishing', async () => {
     const { bus } = await world.open()
