@@ -39,7 +39,11 @@ function member(subscription: Subscription) {
   function act({ does, ...rest }: Action) {
     if ('count' in rest) for (let left = rest.count; left > 0 && note(subscription.tryNext()); left--);
     if (does === 'wait') void subscription.next().then(({ value }) => note(value))
-    if (does === 'receive') subscription.receive(({ value }) => note(value), () => expect.unreachable())
+    if (does === 'receive')
+      subscription.receive(
+        ({ value }) => note(value),
+        () => expect.unreachable(),
+      )
     if (does === 'batch')
       void subscription
         .batches()
@@ -99,7 +103,10 @@ it('a reader in a crowd gets an event once, although it reads before the fan-out
     filter({ id }) {
       if (id !== 3) return false
       readAll()
-      last.receive(({ value }) => ids.push(value?.id), () => expect.unreachable())
+      last.receive(
+        ({ value }) => ids.push(value?.id),
+        () => expect.unreachable(),
+      )
       return false
     },
   })
