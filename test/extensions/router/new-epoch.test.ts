@@ -32,6 +32,10 @@ describe('a subscriber whose stream goes on in a new epoch', () => {
       super({ maxSize: Infinity })
     }
 
+    receive(resolve: (result: IteratorResult<Frame>) => void): void {
+      void this.next().then(resolve)
+    }
+
     async publish(...ids: number[]): Promise<void> {
       for (const id of ids) this.push({ id, v: 1, type: 'tick', data: undefined })
       await flush()
