@@ -1,8 +1,7 @@
-/* What `waitForHandlers` reads of a router or a handler, which may come from another build or copy of the package. */
+/* What `waitForHandlers` reads of a router or a handler, which may come from another bundle of the package. */
 
 import type { BusLike } from '../../core/bus-like.ts'
 
-/** These members must keep their names and signatures. */
 export interface HandlerProgress {
   readonly bus: BusLike
   /** It was stopped or has failed, so it may have discarded events. The end of its bus does not count. */
