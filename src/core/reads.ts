@@ -10,8 +10,8 @@ export type Result<T> = IteratorResult<T, undefined>
 /** Where the values come from. */
 export interface Feed<T> {
   /** Removes the next value. It may throw, and may run user code that reads, adds or closes. */
-  take(): T | typeof NOTHING
-  /** No value will come after a `take` that found none. */
+  takeForRead(): T | typeof NOTHING
+  /** No value will come after a `takeForRead` that found none. */
   isOver(): boolean
 }
 
@@ -101,7 +101,7 @@ export class Reads<T> {
     const waiting = this.#first
     this.#isTaking = true
     try {
-      return this.#feed.take()
+      return this.#feed.takeForRead()
     } finally {
       this.#isTaking = false
       if (this.#first !== waiting) runSoon(() => this.serve())

@@ -5,7 +5,7 @@ import type { FilterIndex } from './filter-index.ts'
 import type { Reader } from './reader.ts'
 import { SharedRun } from './shared-run.ts'
 
-/** With fewer readers, sharing their backlogs costs more than it saves. */
+/** With fewer readers that have no filter, sharing their backlogs costs more than it saves. */
 const MIN_CROWD = 32
 
 export class Subscribers {
@@ -15,12 +15,14 @@ export class Subscribers {
   /** The indexes of the others, by the factory that their filters share. */
   readonly #indexes = new Map<() => FilterIndex, FilterIndex>()
   readonly #unindexedSet = new Set<Reader>()
+  #unfiltered = 0
   /** Its places are those in `#unindexed`. */
   #run: SharedRun | undefined
 
   add(reader: Reader): void {
     const { filter } = reader.options
     this.all.add(reader)
+    if (!filter) this.#unfiltered++
     if (filter?.busIndex) {
       const index = this.#indexes.get(filter.busIndex) ?? filter.busIndex()
       this.#indexes.set(filter.busIndex, index)
@@ -35,6 +37,7 @@ export class Subscribers {
   delete(reader: Reader): boolean {
     const { filter } = reader.options
     if (!this.all.delete(reader)) return false
+    if (!filter) this.#unfiltered--
     if (filter?.busIndex) this.#indexes.get(filter.busIndex)?.delete(reader, filter)
     else if (this.#unindexedSet.delete(reader)) this.#unindexed = this.#run = undefined
     return true
@@ -43,7 +46,7 @@ export class Subscribers {
   offer(event: BusEvent, bytes: number): void {
     // An array, since a walk over the set takes twice as long.
     this.#unindexed ??= [...this.#unindexedSet]
-    if (this.#unindexed.length >= MIN_CROWD && bytes === 0) this.#offerToCrowd(this.#unindexed, event)
+    if (this.#unfiltered >= MIN_CROWD && bytes === 0) this.#offerToCrowd(this.#unindexed, event)
     else for (const reader of this.#unindexed) reader.offer(event, bytes)
     if (this.#indexes.size === 0) return
     for (const index of this.#indexes.values()) {

@@ -48,6 +48,25 @@ export function catchingUp({ open }: World): void {
       expect(await beforeNext(bus, subscription)).toEqual([])
     })
 
+    it('gets with a batch the first events that did not fit', async () => {
+      const { bus, subscription } = await reader({}, { maxQueued: 10, onEvicted: 'resume' })
+      await publish(bus, 20)
+      const { value } = await subscription.batches().next()
+      expect(value?.map(({ id }) => id)).toEqual(range(2, 21))
+    })
+
+    it('asks its filter once about the event that did not fit, if it is closed during its replay', async () => {
+      const { bus } = await open()
+      await publish(bus, 3)
+      const seen = new Set<number>()
+      const filter = ({ id }: { id: number }) => !seen.has(id) && !!seen.add(id)
+      const subscription = bus.subscribe({ lastEventId: 0, maxQueued: 5, onEvicted: 'resume', filter })
+      await read(subscription, 1)
+      await publish(bus, 10)
+      await bus.end()
+      expect((await rest(subscription)).filter((frame) => typeof frame === 'number')).toEqual(range(2, 13))
+    })
+
     it('catches up again and again, with its filter, and to the end of the bus', async () => {
       const { bus, subscription } = await reader({}, { filter: ({ id }) => id % 2 === 1 })
       const frames: Notation[] = []

@@ -69,6 +69,16 @@ function wrapped(bus: EventBus, change: (frame: Frame) => Frame): BusLike {
   return busLike(bus, { subscribe }) as BusLike
 }
 
+/** A bus whose subscriptions have helpers with common names, which only their user may call. */
+function withHelpers(bus: EventBus): BusLike {
+  const helpers = Object.fromEntries(
+    ['peek', 'skip', 'take'].map((name) => [name, () => expect.unreachable(name)]),
+  )
+  return busLike(bus, {
+    subscribe: (options: object) => Object.assign(bus.subscribe(options), helpers),
+  }) as BusLike
+}
+
 function optionsOf(bus: EventBus, { shape, drops, limits, replays }: Reader, name: string): SseStreamOptions {
   const common = {
     ...limits,
@@ -130,7 +140,7 @@ it(
           const firstId = reader.replays ? 1 : bus.lastEventId + 1
           // A wrapper has to see every frame, so the twin reads them one by one.
           const [own, twin] = [
-            open(reader.isRedacted ? wrapped(bus, redact) : bus),
+            open(reader.isRedacted ? wrapped(bus, redact) : withHelpers(bus)),
             open(wrapped(bus, redact)),
           ]
           return { reader, name, firstId, own, twin }
