@@ -48,3 +48,8 @@ test('every option is in a table', () => {
     .filter(({ location, isDiscouraged }) => !isDiscouraged && !listed.has(location))
   expect(missing.map(({ name }) => name)).toEqual([])
 })
+
+test('a default is in the first paragraph of its comment, which the table prints', () => {
+  const hidden = tables.flatMap(({ items }) => items).filter(({ hover }) => /\n\n.*Default: /s.test(hover))
+  expect(hidden.map(({ name }) => name)).toEqual([])
+})

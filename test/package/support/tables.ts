@@ -64,7 +64,7 @@ function render(table: Table, tables: readonly Table[]): string {
     const name = `\`${nameOf(item)}\``
     if (home !== table) shared.set(home, [...(shared.get(home) ?? []), name])
     else if (isOptions)
-      rows.push([name, code(item.type()), (item.isOptional ? '' : '**Required.** ') + descriptionOf(item)])
+      rows.push([name, code(item.type()), (item.isOptional ? '' : 'Required. ') + descriptionOf(item)])
     else rows.push([item.signatures().map(code).join('<br>'), descriptionOf(item)])
   }
   for (const [{ page, anchor, types, items }, names] of shared) {
@@ -92,12 +92,8 @@ function code(text: string): string {
   return text.includes('`') ? `\`\` ${text} \`\`` : `\`${text}\``
 }
 
-/** The whole comment, since a warning can be anywhere in it. The default stays in place, since the next sentence may refer to it. */
+/** The first paragraph, with a list that follows it. */
 function descriptionOf({ hover }: Item): string {
-  return hover
-    .replace(/\n+- /g, '<br>• ')
-    .replaceAll('\n\n', '<br>')
-    .replace(/\s+/g, ' ')
-    .replace(/\{@link (\S+) ?\}/g, '`$1`')
-    .replaceAll('Default: ', '**Default:** ')
+  const [first = ''] = hover.replace(/\n+- /g, '<br>• ').split('\n\n')
+  return first.replace(/\s+/g, ' ').replace(/\{@link (\S+) ?\}/g, '`$1`')
 }
