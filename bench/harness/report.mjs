@@ -53,9 +53,8 @@ Each load lasts ${STEP_SECONDS} s; above a server's throughput, latency would ke
 
 const MANY_RESPONSES = `Each model response has one reader, and sends ${TOKENS_PER_SECOND} tokens a second for ${RESPONSE_SECONDS} s. Responses start at a steady rate on open connections, and are measured
 once as many end as start. A proxy adds ${ROUND_TRIP_MS} ms to each round trip to Redis or PostgreSQL. The figures for 100 responses are medians of three samples, and the others are from one.
-The time to the first byte runs from the request to the response headers, and excludes connecting. For \`resumable\`, it includes creating the log that stores the response.
-resumable-stream keeps the tokens only in the memory of the process that writes them, so it does less work. Here it is awaited, but an app need not await it, and its first byte then waits for no round trip.
-A first byte that takes seconds means that the machine, which also runs the backend and the readers, cannot sustain that load.`
+The time to the first byte runs from the request to the response headers, and includes creating the log. resumable-stream stores no tokens, and an app need not await it as we do here.
+A first byte that takes seconds means that the machine cannot sustain that load.`
 
 const CAPTIONS = { 'Busy room': BUSY_ROOM, 'Many responses': MANY_RESPONSES }
 

@@ -33,7 +33,7 @@ export const miniSearch = {
     /** Guides come first, then the reference, and last what few readers need. */
     boostDocument(id, _term, { titles }) {
       const weight = titles.length === 0 ? 1.4 : 1 // a page's introduction says what the page is about
-      if (/\/docs\/(internals\/a|upgrading)/.test(id)) return 0.3 * weight
+      if (/\/docs\/internals\/a/.test(id)) return 0.3 * weight
       if (/\/docs\/reference\//.test(id)) return 0.8 * weight
       return /\/docs\/|\/notifications\/#|^(\/[^/]*)?\/#/.test(id) ? weight : 0.2
     },
