@@ -5,7 +5,7 @@ import { createProjection, createStore } from '../../src/extensions/state/index.
 import type { BusEvent } from '../../src/index.ts'
 import * as nodeEntry from '../../src/server/node/index.ts'
 import { serve } from '../support/http/server.ts'
-import { evaluate, printedWith } from '../support/manual/printed.ts'
+import { importPrinted } from '../support/manual/printed.ts'
 import { describeWithDatabases, node, sql } from '../support/postgres/bus.ts'
 import { until } from '../support/until.ts'
 
@@ -22,16 +22,12 @@ describeWithDatabases('a part of a projection', (databases) => {
     const url = await databases.create()
     const { bus } = await node(url)
     const projection = createProjection(bus, counts)
-    const code = printedWith('guides/snapshots.md', 'jobId')
-      .replace(/^declare .*/m, '')
-      .replace('void ', 'export const done = ')
-    const server = await serve(
-      (req, res) =>
-        evaluate<{ done: Promise<void> }>(`import { bus, projection, jobId, req, res } from 'app'\n${code}`, {
-          'resumable-bus/node': nodeEntry,
-          app: { bus, projection, jobId: 'a', req, res },
-        }).done,
+    const { serveJob } = importPrinted<{ serveJob(...args: unknown[]): Promise<void> }>(
+      'guides/snapshots.md',
+      'projection-part.ts',
+      { 'resumable-bus/node': nodeEntry },
     )
+    const server = await serve((req, res) => serveJob(bus, projection, 'a', req, res))
     for (const path of 'aba') await bus.publish({ type: 'step', path })
     const store = createStore(server.url(), counts)
     onTestFinished(store.close)
