@@ -11,7 +11,7 @@ const config :Workerd.Config = (
 
 const worker :Workerd.Worker = (
   modules = [(name = "worker.js", esModule = embed "worker.bundle.js")],
-  # The earliest date that docs/integrations/frameworks.md allows.
+  # The earliest date that docs/production/hosts.md allows.
   compatibilityDate = "2024-10-14",
   durableObjectNamespaces = [(className = "Room", uniqueKey = "resumable-bus-room")],
   durableObjectStorage = (inMemory = void),
