@@ -12,9 +12,10 @@ export interface ResumingFetchOptions {
   /** Sends the requests. Default: the global `fetch`, looked up for each request. */
   fetch?: typeof fetch | undefined
   /**
-   * What an abort, or `cancel()` of the body, does to the run on the server: `'stop'` stops it, and `'detach'` lets it
-   * finish. Use `'detach'` with libraries that abort on unmount, and call `stop()` from the Stop button. This is not a
-   * callback. Default: `'stop'`.
+   * Whether an abort, or `cancel()` of the body, stops the run or lets it finish. Use `'detach'` with libraries that
+   * abort on unmount. Default: `'stop'`.
+   *
+   * With `'detach'`, call `stop()` from the Stop button. This is not a callback.
    */
   onAbort?: 'stop' | 'detach' | undefined
   /**
@@ -23,18 +24,19 @@ export interface ResumingFetchOptions {
    */
   assumeResumable?: boolean | undefined
   /**
-   * How many milliseconds to retry consecutive failures before the last one is reported. The current attempt finishes
-   * first. 0 allows a single retry, and `Infinity` never gives up. Default: 120,000.
+   * Milliseconds to retry consecutive failures. 0 allows a single retry, and `Infinity` never gives up.
+   * Default: 120,000.
+   *
+   * The current attempt finishes first, and the last failure is reported.
    */
   giveUpMs?: number | undefined
   /**
-   * How many milliseconds to wait for the response headers of a resumable URL before trying another connection; 0
-   * disables the timeout. It does not limit how long a handler may take. Default: 10,000.
+   * Milliseconds to wait for a resumable URL's headers before trying another connection; 0 disables the timeout. It
+   * does not limit the handler. Default: 10,000.
    */
   connectTimeoutMs?: number | undefined
   /**
-   * How many milliseconds a resume is retried after a proxy's 404, as during a deploy; 0 makes every 404 final.
-   * Default: 10,000.
+   * Milliseconds to retry a resume after a proxy's 404; 0 makes every 404 final. Default: 10,000.
    */
   notFoundGraceMs?: number | undefined
 }
