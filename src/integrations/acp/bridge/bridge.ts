@@ -19,11 +19,16 @@ export interface AcpBridgeStats {
 
 /** Serves ACP agents to remote clients, as returned by `createAcpBridge`. Its methods can be called unbound. */
 export interface AcpBridge {
-  /** Handles a POST, GET or DELETE of ACP's HTTP transport, at any path. Other methods get a 405. Never rejects. */
+  /**
+   * Handles a POST, GET or DELETE of ACP's HTTP transport, at any path. Never rejects.
+   *
+   * Other methods get a 405.
+   */
   handleRequest(request: Request): Promise<Response>
   /**
-   * Handles a WebSocket upgrade request. Resolves with a function that receives the open socket, or with an error
-   * response. The function's `headers` belong in the 101 response. Never rejects.
+   * Resolves with a function that receives the open WebSocket, or with an error response. Never rejects.
+   *
+   * The function's `headers` belong in the 101 response.
    */
   handleUpgrade(request: Request): Promise<Response | AcceptWebSocket>
   /**
