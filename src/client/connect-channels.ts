@@ -45,14 +45,13 @@ type ChannelOf<Events> = string extends keyof Events ? Channel : TypedChannel<Js
 /** A connection that carries channels. `Channels` maps their names to their event maps. Its methods can be called unbound. */
 export interface ChannelConnection<Channels = Record<string, AnyEvents>> {
   /**
-   * Returns the channel with this name, for `watchBus`, `connectBus` or `createStore`. Throws a `TypeError` or `RangeError`
-   * unless the name is valid Unicode of 1 to 1,024 characters.
+   * Returns a channel for `watchBus`, `connectBus` or `createStore`. Throws unless the name is valid Unicode of 1 to 1,024
+   * characters.
+   *
+   * The error is a `TypeError` or `RangeError`.
    */
   readonly channel: <Name extends keyof Channels & string>(name: Name) => ChannelOf<Channels[Name]>
-  /**
-   * Completes the streams of all channels, and discards their unread frames. Streams that you create afterward complete
-   * immediately.
-   */
+  /** Completes all current and later streams of these channels, and discards their unread frames. */
   readonly close: () => void
   /** Calls `close`, at the end of a `using` block. */
   [Symbol.dispose](): void

@@ -85,25 +85,23 @@ export interface SubscriberStats {
 export interface BusStats {
   /** New events that `publish` accepted. */
   readonly published: number
-  /**
-   * Events that this bus has delivered but did not publish. They come from another bus with the same `key`, from SQL or from
-   * `publishIn`.
-   */
+  /** Delivered events that came from another bus with the same `key`, from SQL or from `publishIn`. */
   readonly received?: number
-  /** Subscriptions, streams and channels that were refused at `maxSubscribers`. */
+  /** Subscriptions, streams and channels refused at `maxSubscribers`. */
   readonly refused?: number
   /**
-   * Whether the backend is reachable and stores events, as far as the bus knows without asking it. Always true in memory. On a shared
-   * log, call `catchUp()` to test the connection.
+   * Whether the backend was last known to be reachable and storing events. Always true in memory.
+   *
+   * On a shared log, call `catchUp()` to test the connection.
    */
   readonly backendAvailable?: boolean
-  /** Inputs that the bus refused. Calls after the bus has ended do not count. */
+  /** Inputs refused before the bus ended. */
   readonly rejected: number
-  /** Subscribers that were ended with `client_evicted`. */
+  /** Subscribers ended with `client_evicted`. */
   readonly evicted: number
   /** `slow_client_warning` frames sent. */
   readonly warned: number
-  /** `state_resync_required` frames that the bus sent. */
+  /** `state_resync_required` frames sent. */
   readonly resyncs: number
   /** The ID of the newest event. */
   readonly lastEventId: number
@@ -111,10 +109,7 @@ export interface BusStats {
   readonly earliestAvailableId: number
   /** Events retained for replay. */
   readonly ringEvents: number
-  /**
-   * The size of the retained events, in UTF-8 bytes of JSON. It is 0 unless the bus or its registry has a byte limit. A bus on a backend
-   * counts only the events in memory.
-   */
+  /** Bytes of JSON of the retained events in memory; 0 unless the bus or its registry has a byte limit. */
   readonly ringBytes: number
   /** One entry per open subscription. */
   readonly subscribers: readonly SubscriberStats[]

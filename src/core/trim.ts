@@ -7,9 +7,10 @@ import { type OptionRules, readOptions } from '../util/read-options.ts'
 /** The options of a bus's `trim`. */
 export interface TrimOptions {
   /**
-   * Trims even if the stored state of a projection with `storeAs` does not include all of those events. That stored state is then
-   * deleted too. Default: false. Without
-   * `force`, such a `trim` fails with `code: 'projection_behind'` and deletes nothing. The option has no effect on an in-memory bus.
+   * Trims even if a state stored with `storeAs` lacks those events, and deletes that state. Default: false, so such a `trim` fails
+   * with `projection_behind` and deletes nothing.
+   *
+   * The option has no effect on an in-memory bus.
    */
   force?: boolean | undefined
 }

@@ -12,19 +12,22 @@ import { type OptionRules, readOptions } from '../../util/read-options.ts'
 /** How a `BusRegistry` creates buses, when it releases them, and how many it allows. */
 export interface BusRegistryOptions<Made, Events = AnyEvents, Inputs = Events> {
   /**
-   * The options of each in-memory bus, as for `new EventBus`, without `epoch` and `startAfterId`. Its `schemas` give the buses their
-   * event types. Cannot be combined with `create`.
+   * The options of each in-memory bus. Cannot be combined with `create`.
+   *
+   * They are those of `new EventBus`, without `epoch` and `startAfterId`. `schemas` gives the buses their event types.
    */
   busOptions?: (Omit<EventBusOptions, 'epoch' | 'startAfterId'> & SchemaOptions<Events, Inputs>) | undefined
   /**
-   * Creates the bus for a name, such as one on a backend. May return a promise. An in-memory bus that it returns loses its events when
-   * it is released. Default: `new EventBus(busOptions)`.
+   * Creates the bus for a name, and may be async. An in-memory bus that it returns loses its events when released.
+   * Default: `new EventBus(busOptions)`.
    */
   create?: ((name: string) => Made) | undefined
   /**
-   * Milliseconds without subscribers or new events after which a bus is released. For a persistent bus, `get` also restarts this time.
-   * A released in-memory bus is garbage collected, unless your code still references it. A persistent bus is closed, on SQLite only
-   * after its pending writes. Default: 300,000. 0 means never, as does `Infinity`.
+   * Milliseconds without subscribers or new events before a bus is released; 0 means never. Default: 300,000. If you set it, a
+   * released in-memory bus loses its events.
+   *
+   * For a persistent bus, `get` also restarts this time. A released in-memory bus is garbage collected, unless your code still
+   * references it. A persistent bus is closed, on SQLite only after its pending writes.
    *
    * By default, the events of up to `maxBuses` released buses stay while memory allows: `peek` and `entries` find them, and `get`
    * continues them unless the bus had ended. They go with their bus if it had a projection, or if you set this option, `create` or
@@ -32,24 +35,28 @@ export interface BusRegistryOptions<Made, Events = AnyEvents, Inputs = Events> {
    */
   idleMs?: number | undefined
   /**
-   * Maximum number of buses. Default: 10,000. At this limit, `get` releases the oldest bus without new events or subscribers, if there
-   * are more than 100 of those. Otherwise it throws synchronously with `code: 'bus_limit_exceeded'` for a new or released name.
+   * Maximum number of buses. Default: 10,000. At this limit, `get` releases the oldest bus without new events or subscribers, if
+   * there are over 100 of those. Otherwise it throws `bus_limit_exceeded` synchronously.
+   *
+   * It throws only for a new or released name.
    */
   maxBuses?: number | undefined
   /**
-   * Limits the memory of retained events across all buses, released ones included. Default: the memory budget of the process.
+   * Maximum memory of all buses' retained events, each counted as twice its JSON plus 640 bytes. Beyond it, the oldest are dropped,
+   * but never from a backend. Default: the process's memory budget.
    *
-   * An event counts as twice the UTF-8 bytes of its JSON plus 640 bytes. Beyond the limit, the oldest events of all buses are dropped,
-   * and a subscriber that needs one gets `state_resync_required`. An event that exceeds the limit by itself is delivered live and
-   * clears only its own bus's history. A persistent bus loses no events: it drops them only from memory, and reads them from its
-   * backend when needed.
+   * Released buses count too, and JSON is measured in UTF-8 bytes. A subscriber that needs a dropped event gets
+   * `state_resync_required`. An event that exceeds the limit by itself is delivered live and clears only its own bus's history. A
+   * persistent bus reads dropped events from its backend when needed.
    *
    * With a limit, `create` must return a bus of this package. For a wrapper, `get` throws or rejects with a `TypeError`.
    */
   maxTotalBytes?: number | undefined
   /**
-   * Receives the diagnostics of every bus with its name, in addition to the bus's own `onDiagnostic`. Warnings from before `create`
-   * has returned or resolved go only to the bus's own handler, or to the console if it has none. Wrappers are not covered.
+   * Receives each bus's diagnostics with its name, in addition to the bus's own handler. It misses those of wrappers, and warnings
+   * from before `create` has finished.
+   *
+   * Those warnings go only to the bus's own handler, or to the console if it has none.
    */
   onDiagnostic?: ((diagnostic: Diagnostic | BackendDiagnostic, name: string) => void) | undefined
 }

@@ -11,15 +11,20 @@ import { type AgentProcess, absentProcess, nameOf, startProcess } from './proces
 
 /** The options of `spawnAgent`. */
 export interface SpawnAgentOptions {
-  /** Stops the agent and ends `readable` without an error. If it is already aborted, no process is started. */
+  /**
+   * Stops the agent and ends `readable` without an error.
+   *
+   * If it is already aborted, no process is started.
+   */
   signal?: AbortSignal | undefined
   /** The agent's whole environment. Default: `process.env`, including any secrets of your server. */
   env?: Readonly<Record<string, string | undefined>> | undefined
-  /** The agent's working directory. Default: the working directory of this process. */
+  /** The agent's working directory. Default: that of this process. */
   cwd?: string | undefined
   /**
-   * Maximum bytes of a line on stdout, up to 256 MiB. A longer line stops the agent and fails `readable` with the code
-   * `too_large`. Default: 32 MiB.
+   * Maximum bytes of a line on stdout, up to 256 MiB. A longer one stops the agent with `too_large`. Default: 32 MiB.
+   *
+   * `readable` fails with that code.
    */
   maxLineBytes?: number | undefined
 }
