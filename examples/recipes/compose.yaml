@@ -1,4 +1,4 @@
-# Manual: docs/production/deploying.md
+# Manual: docs/production/hosts.md
 services:
   traefik:
     image: traefik:v3.7

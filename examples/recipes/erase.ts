@@ -26,6 +26,6 @@ export async function eraseUser(room: BusLike, userId: string) {
   if (room.ended && isInMemory) return room.close() // which deletes its events
   const event = await room.publish({ type: 'user_erased', data: { userId } })
   if (!event || !room.trim) throw new Error('the room has ended, or cannot be trimmed')
-  await projections.get(room)?.ready // rejects for an outdated state, which the trim would delete
+  await projections.get(room)?.ready // rejects for an outdated state
   await room.trim(event.id)
 }

@@ -25,7 +25,7 @@ describeInBrowser('behind a login gateway', () => {
       return req.url?.startsWith('/events') ? serveSse(bus, req, res) : files(req, res)
     })
     const page = await openPage(`http://127.0.0.1:${(await listen(app)).port}/`)
-    const printed = printedWith('production/deploying.md', 'opaqueredirect').replace('export ', '')
+    const printed = printedWith('production/hosts.md', 'opaqueredirect').replace('export ', '')
     await page.evaluate(`(async () => {
       const [{ watchBus }, { resumingFetch }] = await Promise.all([import('/dist/client.js'), import('/dist/fetch.js')])
       ${transformSync(printed, { loader: 'ts' }).code}

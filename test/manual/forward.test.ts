@@ -1,4 +1,4 @@
-/** The forwarding route of docs/production/deploying.md, between real servers. */
+/** The forwarding route of docs/production/hosts.md, between real servers. */
 
 import { getEventListeners, once } from 'node:events'
 import { Agent, createServer, type IncomingMessage, request } from 'node:http'
