@@ -148,6 +148,14 @@ describe('session/websocket.ts', () => {
     ])
   })
 
+  test('refuses a page of another origin', async () => {
+    const { host } = await start(recipeFile('session/websocket.ts'))
+    const from = (origin: string) =>
+      outcomeOf(new ws.WebSocket(`ws://${host}/`, { origin, headers: { cookie: 'ann' } }))
+    expect(await from(`http://${host}`)).toContain('session')
+    for (const origin of ['https://other.example', 'null']) expect(await from(origin)).toContain('403')
+  })
+
   test('does not complete the handshake during the lookup, and starts nothing for a client that leaves', async () => {
     const { host, lookups, server, sessions } = await start(recipeFile('session/websocket.ts'), 'sessions')
     const begun = once(lookups, 'begun')
