@@ -101,7 +101,7 @@ export interface BusStats {
   readonly evicted: number
   /** `slow_client_warning` frames sent. */
   readonly warned: number
-  /** `state_resync_required` frames sent. */
+  /** `state_resync_required` frames sent for `ring_evicted` or `epoch_reset`. */
   readonly resyncs: number
   /** The ID of the newest event. */
   readonly lastEventId: number
@@ -109,7 +109,10 @@ export interface BusStats {
   readonly earliestAvailableId: number
   /** Events retained for replay. */
   readonly ringEvents: number
-  /** Bytes of JSON of the retained events in memory; 0 unless the bus or its registry has a byte limit. */
+  /**
+   * Bytes of JSON of the retained events; 0 unless the bus or its registry has a byte limit. A persistent bus may count only those
+   * in memory.
+   */
   readonly ringBytes: number
   /** One entry per open subscription. */
   readonly subscribers: readonly SubscriberStats[]

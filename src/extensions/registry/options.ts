@@ -35,8 +35,8 @@ export interface BusRegistryOptions<Made, Events = AnyEvents, Inputs = Events> {
    */
   idleMs?: number | undefined
   /**
-   * Maximum number of buses. Default: 10,000. At this limit, `get` releases the oldest bus without new events or subscribers, if
-   * there are over 100 of those. Otherwise it throws `bus_limit_exceeded` synchronously.
+   * Maximum number of buses. Default: 10,000. At this limit, `get` releases the oldest bus that has no subscribers and no
+   * events since it was opened, if there are over 100 of those. Otherwise it throws `bus_limit_exceeded` synchronously.
    *
    * It throws only for a new or released name.
    */
