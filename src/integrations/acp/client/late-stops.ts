@@ -43,6 +43,8 @@ interface Stop {
   /** Tells when it is sent or dropped. */
   readonly changes: Changes
   sentOn?: Connection | undefined
+  /** Where the bridge last reported a turn. It then has the session open, so its response to a reopening is on the way. */
+  reportedOn?: Connection | undefined
   isDropped?: boolean
 }
 
@@ -156,6 +158,7 @@ export class LateStops {
     }
     const report = turnReportIn(message)
     if (!report) return
+    if (stop) stop.reportedOn = this.#parts.connector.connection
     this.#startingTurns.delete(session)
     if (report.state === 'idle') {
       this.#foreignTurns.delete(session)
@@ -184,8 +187,9 @@ export class LateStops {
     const stop = ofPrompt ?? this.#ofTurn(session) ?? this.#ofTurn(subagent)
     if (!stop) return false
     while (!stop.sentOn && !stop.isDropped && !this.#context.signal.aborted) {
+      if ((await changesInTime(stop)) || stop.reportedOn === this.#parts.connector.connection) continue
       // The cancel waits until the session is reopened, for which the agent may need this response.
-      if (!(await changesInTime(stop)) && this.#parts.reopener.whenReopened(stop.session)) return true
+      if (this.#parts.reopener.whenReopened(stop.session)) return true
     }
     if (ofPrompt) return true
     await this.#awaitDropNotice(stop)

@@ -1,6 +1,7 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { type Message, permission } from '../../../support/acp/agent.ts'
 import { prompt } from '../../../support/acp/client.ts'
+import { SocketEnd } from '../../../support/acp/wires.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
 import { flush } from '../support/deployment.ts'
 import { deployVersion, TRANSPORTS_AND_VERSIONS } from './versioned-deployment.ts'
@@ -15,6 +16,23 @@ const choice = (optionId: string) => ({ id: 'ask', result: { outcome: { outcome:
 const CASES = TRANSPORTS_AND_VERSIONS.flatMap((setup) =>
   ['resumed', 'forgotten'].map((fate) => ({ ...setup, fate })),
 )
+
+/** A slow link: what a WebSocket sends after a permission request arrives only when the result is called. */
+function delayAfterPermission(): () => void {
+  const { send } = SocketEnd.prototype
+  const delayed: (() => void)[] = []
+  let slow: SocketEnd | undefined
+  const spy = vi.spyOn(SocketEnd.prototype, 'send').mockImplementation(function (this: SocketEnd, data) {
+    if (this === slow) delayed.push(() => send.call(this, data))
+    else send.call(this, data)
+    if (data.includes('session/request_permission')) slow = this
+  })
+  onTestFinished(() => spy.mockRestore())
+  return () => {
+    spy.mockRestore()
+    for (const deliver of delayed) deliver()
+  }
+}
 
 describe.each(CASES)('over $transport in version $version, $fate', ({ connect, version, fate }) => {
   async function duringTurn({ isReported = true } = {}) {
@@ -169,7 +187,7 @@ describe.each(CASES)('over $transport in version $version, $fate', ({ connect, v
     else expect(response?.result.outcome.outcome).toBe('cancelled')
   })
 
-  it.each(['during', 'before'])(
+  it.each(['during', 'before', 'on a slow link during'])(
     "a Stop %s the outage denies nothing in another device's newer turn",
     async (when) => {
       const { user, offline, ask, page, startTurn, endTurn, pass, update, shown, agentGot } =
@@ -181,15 +199,19 @@ describe.each(CASES)('over $transport in version $version, $fate', ({ connect, v
         update({ sessionUpdate: 'plan', entries: [] })
         await pass(10)
       }
-      await offline(when === 'during' ? [STOP] : [], async () => {
+      let endDelay = () => {}
+      await offline(when === 'before' ? [] : [STOP], async () => {
         await endTurn('end_turn')
         const phone = await page()
         await phone.load()
         await startTurn(phone, 'newer')
         await ask()
+        if (when.includes('slow') && fate === 'forgotten') endDelay = delayAfterPermission()
       })
+      endDelay()
+      await pass(2000)
       expect(shown()).toHaveLength(1)
-      expect(agentGot()).toEqual(when === 'during' ? [] : [STOP.method])
+      expect(agentGot()).toEqual(when === 'before' ? [STOP.method] : [])
     },
   )
 })
