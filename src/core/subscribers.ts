@@ -20,7 +20,7 @@ export class Subscribers {
   #run: SharedRun | undefined
 
   add(reader: Reader): void {
-    const { filter } = reader.options
+    const { filter } = reader.checkedOptions
     this.all.add(reader)
     if (!filter) this.#unfiltered++
     if (filter?.busIndex) {
@@ -35,7 +35,7 @@ export class Subscribers {
 
   /** Returns false for a reader that was deleted before. */
   delete(reader: Reader): boolean {
-    const { filter } = reader.options
+    const { filter } = reader.checkedOptions
     if (!this.all.delete(reader)) return false
     if (!filter) this.#unfiltered--
     if (filter?.busIndex) this.#indexes.get(filter.busIndex)?.delete(reader, filter)

@@ -72,7 +72,7 @@ function wrapped(bus: EventBus, change: (frame: Frame) => Frame): BusLike {
 /** A bus whose subscriptions have helpers with common names, which only their user may call. */
 function withHelpers(bus: EventBus): BusLike {
   const helpers = Object.fromEntries(
-    ['peek', 'skip', 'take'].map((name) => [name, () => expect.unreachable(name)]),
+    ['peek', 'skip', 'take', 'options'].map((name) => [name, () => expect.unreachable(name)]),
   )
   return busLike(bus, {
     subscribe: (options: object) => Object.assign(bus.subscribe(options), helpers),
