@@ -10,6 +10,8 @@ import { type Change, chatServer, textOf } from './chat-recipe.ts'
 
 /** `chat.tsx` without its React code. */
 const CLIENT = `${recipeFile('ai-sdk/chat.tsx').split('/** Joins the chat')[0]}`
+const PREPARE = `({ body, messages, ...rest }) => ({ body: { ...body, ...rest, messages: messages.slice(-1) } })`
+const SENDS_LAST = CLIENT.replace('fetch: chatFetch,', `$& prepareSendMessagesRequest: ${PREPARE},`)
 
 async function start() {
   const rows = new Map<string, ai.UIMessage[]>()
@@ -17,11 +19,15 @@ async function start() {
   const update = async (name: string, change: Change) => void rows.set(name, change(rows.get(name) ?? []))
   const route = chatServer().startProcess({ update })
   const login = { user: 'ann' }
-  const port = await serveFetch((request) => {
+  const network = { losesResponse: false }
+  const port = await serveFetch(async (request) => {
     if (!login.user) return new Response(null, { status: 401 })
     if (request.method === 'GET') return Response.json(saved(login.user))
     request.headers.set('cookie', login.user)
-    return route(request)
+    const response = await route(request)
+    if (!network.losesResponse) return response
+    await response.text()
+    return new Response(null, { status: 400 })
   })
   const api = `http://127.0.0.1:${port}/api/chat`
 
@@ -32,7 +38,7 @@ async function start() {
     }>(source.replaceAll('/api/chat', api), { ai, 'resumable-bus/fetch': fetchModule })
     return new Chat({ id: 'c', transport: createTransport().transport, messages: await load('c') })
   }
-  return { api, login, openTab, savedText: (user: string) => saved(user).map(textOf).join(' | ') }
+  return { api, login, network, openTab, savedText: (user: string) => saved(user).map(textOf).join(' | ') }
 }
 
 describe.each([
@@ -80,10 +86,20 @@ test('a first question that an expired login has failed can be retried', async (
 
 test('a page that sends only its last message continues its own chat, and no other', async () => {
   const { login, openTab, savedText } = await start()
-  const prepare = `({ body, messages, ...rest }) => ({ body: { ...body, ...rest, messages: messages.slice(-1) } })`
-  const tab = await openTab(CLIENT.replace('fetch: chatFetch,', `$& prepareSendMessagesRequest: ${prepare},`))
+  const tab = await openTab(SENDS_LAST)
   for (const text of ['Q1', 'Q2']) await tab.sendMessage({ text })
   login.user = 'bob'
   await tab.sendMessage({ text: 'Q3' })
   expect([savedText('ann'), savedText('bob')]).toEqual(['Q1 | A1. | Q2 | A2.', ''])
+})
+
+test('such a page also continues if it missed that its only saved question was accepted', async () => {
+  const { network, openTab, savedText } = await start()
+  const tab = await openTab(SENDS_LAST)
+  await tab.sendMessage({ text: 'Q1 huge' })
+  network.losesResponse = true
+  await tab.sendMessage({ text: 'Q2' })
+  network.losesResponse = false
+  await tab.sendMessage({ text: 'Q3' })
+  expect(savedText('ann')).toBe('Q2 | A2. | Q3 | A3.')
 })
