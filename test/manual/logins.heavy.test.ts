@@ -152,7 +152,7 @@ describe('session/websocket.ts', () => {
     const { host } = await start(recipeFile('session/websocket.ts'))
     const from = (origin: string) =>
       outcomeOf(new ws.WebSocket(`ws://${host}/`, { origin, headers: { cookie: 'ann' } }))
-    expect(await from(`http://${host}`)).toContain('session')
+    expect(await from('http://127.0.0.1:3000')).toContain('session')
     for (const origin of ['https://other.example', 'null']) expect(await from(origin)).toContain('403')
   })
 
