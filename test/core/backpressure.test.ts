@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { EventBus } from '../../src/index.ts'
 import { busWith, observedBus, publish, publishBytes } from '../support/bus/bus.ts'
-import { DONE, evicted, warning } from '../support/bus/frames.ts'
+import { DONE, evicted, resync, warning } from '../support/bus/frames.ts'
 import { framesOf, take } from '../support/bus/reading.ts'
 
 describe('the backlog', () => {
@@ -89,4 +89,33 @@ describe('a warning by bytes', () => {
       warning({ queueSize: 1, maxQueued: 256, lastEventId: 1, queuedBytes: 500, maxQueuedBytes: 100 }),
     ])
   })
+})
+
+describe('a subscriber that catches up', () => {
+  it('is told of a trim that comes between the end of its bus and its next read', async () => {
+    const bus = busWith(0)
+    const subscription = bus.subscribe({ maxQueued: 2, onEvicted: 'resume', warnings: false })
+    publish(bus, 6)
+    bus.end()
+    bus.trim(4)
+    expect(await framesOf(subscription)).toEqual([1, 2, resync('ring_evicted', 2, 5), 5, 6, DONE])
+  })
+
+  it('stays before the gap that evicts it', async () => {
+    const { bus } = observedBus()
+    const subscription = bus.subscribe({ warnings: false })[Symbol.asyncIterator]()
+    publish(bus, 300)
+    await take(subscription, 260)
+    bus.trim(280)
+    expect(await framesOf(subscription)).toMatchObject([{ type: 'client_evicted', droppedAfter: 260 }, DONE])
+    expect(subscription.position).toBe(260)
+  })
+})
+
+it('a warning does not count as queued, before or after it is read', () => {
+  const bus = busWith(0, { onDiagnostic() {} })
+  const subscription = bus.subscribe({ maxQueued: 4 })
+  publish(bus, 4)
+  const queued = [1, 2, 3, 4, 5].map(() => subscription.tryNext() && subscription.queued)
+  expect(queued).toEqual([3, 2, 1, 1, 0])
 })

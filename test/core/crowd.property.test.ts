@@ -3,6 +3,7 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { EventBus, type Frame, type SubscribeOptions, type Subscription } from '../../src/index.ts'
+import { publish } from '../support/bus/bus.ts'
 import { range } from '../support/bus/frames.ts'
 import { closeKeepingQueue } from '../support/bus/tiny-budget.ts'
 import { Watched } from '../support/garbage.ts'
@@ -68,7 +69,8 @@ it(
       fc.asyncProperty(options, steps, async (options, steps) => {
         const bus = new EventBus({ ringSize: 400, onDiagnostic() {} })
         let pending: (() => void) | undefined
-        for (const _ of range(1, 40)) bus.subscribe({ filter: () => false })
+        // Only readers without a filter make a crowd.
+        for (const _ of range(1, 40)) bus.subscribe({ maxQueued: Infinity })
         const join = (one: SubscribeOptions) =>
           [one, { ...one, filter: () => true }].map((given) => member(bus.subscribe(given)))
         const users = options.map(join)
@@ -115,6 +117,25 @@ it('a reader in a crowd gets an event once, although it reads before the fan-out
   readAll()
   expect(ids).toEqual([1, 2, 3, 4, 5])
 })
+
+it.each([1, 2])(
+  'a reader that joins a crowd during a fan-out gets none of the %d events that wait for theirs',
+  (count) => {
+    const bus = new EventBus()
+    const late: Subscription[] = []
+    for (const _ of range(1, 40)) bus.subscribe()
+    bus.subscribe({
+      filter({ id }) {
+        if (id > 1) return false
+        publish(bus, count)
+        late.push(bus.subscribe())
+        return false
+      },
+    })
+    publish(bus, 2)
+    expect(late.map((one) => [one.tryNext()?.id, one.tryNext()])).toEqual([[count + 2, undefined]])
+  },
+)
 
 it('a crowd that has read its events and waits keeps none of them alive', async () => {
   const bus = new EventBus({ ringSize: 0 })

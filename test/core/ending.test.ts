@@ -1,8 +1,8 @@
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import type { BoundedAsyncQueue, EventBus, Subscription } from '../../src/index.ts'
 import { abortListeners, busWith, publish } from '../support/bus/bus.ts'
 import { complete, DONE } from '../support/bus/frames.ts'
-import { framesOf, settled } from '../support/bus/reading.ts'
+import { framesOf, settled, take } from '../support/bus/reading.ts'
 
 interface Scene {
   bus: EventBus
@@ -158,4 +158,37 @@ describe('using', () => {
     expect(bus.closed).toBe(true)
     expect(await framesOf(subscription)).toEqual([DONE])
   })
+})
+
+it.each(['end', 'close'] as const)('publish does not look at its input after %s()', (way) => {
+  const bus = busWith(0)
+  const get = vi.fn(() => 'a')
+  const input = Object.defineProperty({ type: '' }, 'type', { get })
+  bus[way]()
+  expect([bus.publish(input), bus.publishEphemeral(input)]).toEqual([undefined, undefined])
+  expect(get).not.toHaveBeenCalled()
+})
+
+it.each(['end', 'close'] as const)(
+  'close({ drain: false }) discards what %s() has left to read',
+  async (way) => {
+    const bus = busWith(2)
+    const subscriptions = [bus.subscribe(), bus.subscribe({ lastEventId: 0 })]
+    publish(bus, 2)
+    bus[way]()
+    bus.close({ drain: false })
+    bus.close()
+    for (const subscription of subscriptions) expect(await framesOf(subscription)).toEqual([DONE])
+  },
+)
+
+it.each([0, 1, 3, 5])('a subscription that returns after %d frames stays at its position', async (count) => {
+  const bus = busWith(2)
+  const subscription = bus.subscribe({ lastEventId: 0 })
+  publish(bus, 3)
+  await take(subscription, count)
+  const { lastDeliveredId } = subscription
+  await subscription.return()
+  publish(bus, 1)
+  expect(subscription.position).toBe(lastDeliveredId)
 })

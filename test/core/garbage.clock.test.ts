@@ -1,11 +1,11 @@
 /** The main memory bounds. A process of their own keeps the heap small, and so the collections short. */
 
 import { describe, expect, it } from 'vitest'
-import { busWith } from '../support/bus/bus.ts'
+import { busWith, publish } from '../support/bus/bus.ts'
 import { range } from '../support/bus/frames.ts'
 import { framesOf } from '../support/bus/reading.ts'
 import { publishWatched } from '../support/bus/watched.ts'
-import { Watched } from '../support/garbage.ts'
+import { collect, Watched } from '../support/garbage.ts'
 
 describe('payloads out of the ring are collectable', () => {
   it('with a byte cap: what the bus can reach never exceeds maxRingBytes', async () => {
@@ -31,6 +31,34 @@ describe('what a subscriber holds', () => {
     expect([subscription.queued, bus.stats().evicted]).toEqual([10, 1])
   })
 
+  it('is nothing once it has caught up, not even the event that did not fit', async () => {
+    const bus = busWith(0, { ringSize: 10 })
+    const watched = new Watched()
+    const subscription = bus.subscribe({ maxQueued: 2, onEvicted: 'resume', warnings: false })
+    publishWatched(bus, watched, 5)
+    expect(await framesOf(subscription)).toEqual(range(1, 5))
+    bus.trim()
+    publish(bus, 1)
+    expect(await watched.alive()).toEqual([])
+    expect(subscription.closed).toBe(false)
+  })
+
+  it('does not grow while it stays a few events behind', async () => {
+    const bus = busWith(0, { ringSize: 0 })
+    const subscription = bus.subscribe()
+    bus.publish({ type: 'a' })
+    await collect()
+    const before = process.memoryUsage().heapUsed
+    for (let n = 0; n < 250_000; n++) {
+      bus.publish({ type: 'a' })
+      subscription.tryNext()
+    }
+    await collect()
+    // A slot for each event would take 2 MB.
+    expect(process.memoryUsage().heapUsed - before).toBeLessThan(1_000_000)
+    expect(subscription.queued).toBe(1)
+  })
+
   it('of a replay is nothing once it was read to its end', async () => {
     const bus = busWith(0, { ringSize: 100 })
     const watched = new Watched()
@@ -44,3 +72,15 @@ describe('what a subscriber holds', () => {
     expect(slow.lastDeliveredId).toBe(201)
   })
 })
+
+it.each([{}, { filter: () => true }])(
+  'a bus does not keep a subscription that has returned: %o',
+  async (options) => {
+    const bus = busWith(0)
+    const reference = new WeakRef(bus.subscribe(options))
+    bus.publish({ type: 'a' })
+    await reference.deref()?.return()
+    await collect()
+    expect([reference.deref(), bus.subscriberCount]).toEqual([undefined, 0])
+  },
+)

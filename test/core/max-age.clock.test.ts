@@ -78,6 +78,35 @@ describe('the clock', () => {
     expect(bus.earliestAvailableId).toBe(3)
   })
 
+  it('events are freed in time if the clock is set back after some have expired', async () => {
+    const bus = new EventBus({ maxAgeMs: HOUR_MS })
+    const watched = new Watched()
+    for (let n = 0; n < 6; n++) {
+      bus.publish({ type: 'a', data: watched.payload() })
+      vi.advanceTimersByTime(HOUR_MS / 6)
+    }
+    expect(bus.earliestAvailableId).toBe(2)
+    vi.setSystemTime(Date.now() - 1000 * HOUR_MS)
+    bus.publish({ type: 'a', data: watched.payload() })
+    vi.advanceTimersByTime(HOUR_MS + 1000)
+    expect(await watched.alive()).toEqual([])
+    expect(bus.lastEventId).toBe(7)
+  })
+
+  it('is rarely read in a burst, which takes one more timer however long it is', () => {
+    using bus = new EventBus({ maxAgeMs: HOUR_MS })
+    publish(bus, 1)
+    const timers = vi.getTimerCount()
+    for (let burst = 0; burst < 2; burst++) {
+      const clock = vi.spyOn(Date, 'now')
+      publish(bus, 3000)
+      expect(clock.mock.calls.length).toBeLessThan(300)
+      expect(vi.getTimerCount()).toBe(timers + 1)
+      clock.mockRestore()
+      vi.advanceTimersByTime(1)
+    }
+  })
+
   it('with any bursts and pauses, an event is retained exactly until its age or the ring size says otherwise', () => {
     const step = fc.record({ events: fc.nat(200), pauseMs: fc.integer({ min: 1, max: 700 }) })
     fc.assert(

@@ -15,6 +15,14 @@ import { sum } from '../support/state/sum.ts'
 
 const handle = () => {}
 
+/** A name warns once per process. Separators make it a new one, for tools that repeat a test. */
+const used = new Set<string>()
+function unused(name: string): string {
+  if (used.has(name)) return unused(`${name}_`)
+  used.add(name)
+  return name
+}
+
 it.each<[string, string, (typo: object, bus: EventBus) => unknown]>([
   ['ringsize', 'ringSize', (typo) => new EventBus(typo)],
   ['lable', 'label', (typo, bus) => bus.subscribe(typo)],
@@ -43,7 +51,8 @@ it.each<[string, string, (typo: object, bus: EventBus) => unknown]>([
   const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})
   onTestFinished(() => warn.mockRestore())
   const bus = new EventBus()
-  for (let n = 0; n < 2; n++) await call({ [name]: 1 }, bus)
+  const typo = { [unused(name)]: 1 }
+  for (let n = 0; n < 2; n++) await call(typo, bus)
   bus.close()
   expect(warn.mock.calls).toEqual([[expect.stringContaining(`Did you mean "${intended}"`)]])
 })

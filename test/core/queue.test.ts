@@ -259,3 +259,31 @@ describe('a run that uses the queue it stands in', () => {
     expect((await Promise.all(later)).map(({ value }) => value)).toEqual(['b', 'c'])
   })
 })
+
+it('an empty queue takes one value of any size', () => {
+  const queue = queueOf(4, 10)
+  expect([queue.push('huge', 11), queue.push('tiny', 0), queue.bytes]).toEqual([true, false, 11])
+})
+
+it('a closed queue takes nothing, even by force', async () => {
+  const queue = queueOf()
+  queue.push('before')
+  queue.close()
+  queue.push('pushed')
+  queue.forcePush('forced')
+  queue.forcePushAll(['all'])
+  expect(await drained(queue)).toEqual({ values: ['before'], ended: true })
+})
+
+it('discarding the entries also discards an error that no read has got', async () => {
+  const queue = queueOf()
+  queue.forcePushAll(
+    (function* () {
+      yield 'first'
+      throw new Error('failed')
+    })(),
+  )
+  expect((await queue.nextBatch()).value).toEqual(['first'])
+  queue.close({ drain: false })
+  expect(await queue.next()).toEqual({ value: undefined, done: true })
+})

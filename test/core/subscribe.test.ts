@@ -97,3 +97,29 @@ describe('filter', () => {
     expect(Object.isFrozen(seen[0])).toBe(true)
   })
 })
+
+describe('a new subscription', () => {
+  it.each([0, 1, 5])('is at the last event of a bus that has %d', (count) => {
+    const { position, lastDeliveredId } = busWith(count).subscribe()
+    expect([position, lastDeliveredId]).toEqual([count, count])
+  })
+
+  it.each([{}, { from: 'earliest' as const }])('ignores an epoch without a cursor: %o', (options) => {
+    const bus = busWith(1)
+    expect(bus.subscribe({ ...options, epoch: 'other' }).epoch).toBe(bus.epoch)
+  })
+
+  it('has a label in the stats only if it was given one, and no bytes on a bus that does not measure', () => {
+    const bus = busWith(0)
+    for (const options of [{}, { label: 'audit' }]) bus.subscribe(options)
+    const reading = bus.subscribe()
+    publish(bus, 3)
+    reading.tryNext()
+    const figures = { queued: 3, queuedBytes: 0, maxQueued: 256, lastDeliveredId: 0, replaying: false }
+    expect(bus.stats().subscribers).toStrictEqual([
+      figures,
+      { ...figures, label: 'audit' },
+      { ...figures, queued: 2, lastDeliveredId: 1 },
+    ])
+  })
+})

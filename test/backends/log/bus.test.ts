@@ -126,3 +126,14 @@ describe('an ended log', () => {
     }
   })
 })
+
+it('a read-only bus counts each write that it refuses, and reports only the first', async () => {
+  const server = new MemoryServer()
+  await openNode((options) => createLogBus(server.log(), options))
+  const { bus, reports } = await openNode((options) => createLogBus(server.log(), options), {
+    readOnly: true,
+  })
+  for (let n = 0; n < 3; n++) await expect(bus.publish({ type: 'a' })).rejects.toThrow('read')
+  expect(bus.stats().rejected).toBe(3)
+  expect(reports).toMatchObject([{ type: 'event_rejected', reason: 'not_stored' }])
+})

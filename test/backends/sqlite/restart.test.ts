@@ -6,7 +6,7 @@ import { eventOfSize, publish } from '../../support/bus/bus.ts'
 import { complete, DONE } from '../../support/bus/frames.ts'
 import { framesOf } from '../../support/bus/reading.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { TestFile } from '../../support/sqlite/bus.ts'
+import { type BusOptions, TestFile } from '../../support/sqlite/bus.ts'
 
 /** All that a client could notice of a restart. */
 function shownBy(bus: SqliteBus) {
@@ -194,4 +194,29 @@ test('an event is in the file before any subscriber is asked about it', async ()
   expect(stored).toEqual([])
   await undefined
   expect(stored).toEqual([2, 1, 0])
+})
+
+describe('a bus without a ringSize', () => {
+  function reopened(first: BusOptions, second?: BusOptions): SqliteBus {
+    const file = TestFile.forTest()
+    publish(file.open(first), 1)
+    file.close()
+    const bus = file.open(second)
+    for (let n = 0; n < 20; n++) bus.publish({ type: 'a', data: 'x'.repeat(950) })
+    return bus
+  }
+
+  test.each<[BusOptions, BusOptions, number]>([
+    [{ ringSize: 5, maxRingBytes: 3000 }, {}, 21],
+    [{ ringSize: 8000, maxRingBytes: 3000 }, {}, 21],
+    [{ ringSize: 8001, maxRingBytes: 3000 }, {}, 3],
+    [{ ringSize: 8001, maxRingBytes: 3000 }, { maxRingBytes: 5000 }, 5],
+    [{ ringSize: 8001 }, {}, 21],
+  ])('takes the byte limit only from a larger ring: after %o, with %o', (first, second, count) => {
+    expect(reopened(first, second).stats().ringEvents).toBe(count)
+  })
+
+  test('does not measure its events because of a larger ring without a byte limit', () => {
+    expect(reopened({ ringSize: 8001 }).stats().ringBytes).toBe(0)
+  })
 })

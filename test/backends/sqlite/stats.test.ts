@@ -38,3 +38,10 @@ test('backendAvailable is true again as soon as a refused write succeeds', () =>
   })
   expect(availability).toEqual([false, true])
 })
+
+test('the stats include the events of this turn', () => {
+  const bus = TestFile.forTest().open()
+  bus.subscribe()
+  publishNotes(bus, 1, 3)
+  expect(bus.stats()).toMatchObject({ lastEventId: 3, ringEvents: 3, subscribers: [{ queued: 3 }] })
+})

@@ -183,3 +183,46 @@ test('sweeps, deadlines and stats do not touch released buses', () => {
   expect(rooms.stats()).toMatchObject({ buses: 0, ringEvents: 99 })
   expect(deref).not.toHaveBeenCalled()
 })
+
+describe('the idle time', () => {
+  function roomsOf(create: () => EventBus) {
+    fakeTimers()
+    const rooms = new BusRegistry({ create, idleMs: 1000 })
+    onTestFinished(() => rooms.close())
+    return rooms
+  }
+
+  test.each([0, 1, 2])('runs only without subscribers, if create has added %d', (count) => {
+    const bus = new EventBus()
+    for (let n = 0; n < count; n++) bus.subscribe()
+    const rooms = roomsOf(() => bus)
+    rooms.get('room')
+    vi.advanceTimersByTime(5000)
+    expect(rooms.size).toBe(count === 0 ? 0 : 1)
+  })
+
+  test('does not begin anew when a subscription returns once more', () => {
+    const rooms = roomsOf(() => new EventBus())
+    const subscription = rooms.get('room').subscribe()
+    for (let n = 0; n < 3; n++) {
+      void subscription.return()
+      vi.advanceTimersByTime(500)
+      expect(rooms.size).toBe(n === 0 ? 1 : 0)
+    }
+  })
+})
+
+test('a held bus that has reported something still forwards its writes after the idle time', () => {
+  fakeTimers()
+  const printed = vi.spyOn(console, 'error').mockImplementation(() => {})
+  onTestFinished(() => printed.mockRestore())
+  const file = TestFile.forTest()
+  const onDiagnostic = vi.fn()
+  const rooms = new BusRegistry({ create: (key) => file.open({}, key), idleMs: 100, onDiagnostic })
+  onTestFinished(() => rooms.close())
+  const held = rooms.get('job')
+  held.publish({ type: '' })
+  vi.advanceTimersByTime(1000)
+  expect([onDiagnostic.mock.calls.length, held.closed]).toEqual([1, true])
+  expect(held.publish({ type: 'late' })).toMatchObject({ id: 1 })
+})

@@ -218,3 +218,17 @@ describe('a replay that was outrun by more than the ring holds', () => {
     await next.leave()
   })
 })
+
+it('a stalled replay is evicted once two later ones hold rings of their own', async () => {
+  const bus = makeBus({ ringSize: 300, maxQueued: 10_000, onDiagnostic() {} })
+  const clients: ReturnType<typeof pulled>[] = []
+  for (const evicted of [0, 0, 1]) {
+    publishNotes(bus, 301, KB)
+    const client = pulled(bus)
+    clients.push(client)
+    await client.pullUntil(() => client.transcript.blocks.some(({ data }) => data.includes(KB)))
+    expect(bus.stats().evicted).toBe(evicted)
+  }
+  for (const client of clients.slice(1)) await client.leave()
+  bus.close()
+})
