@@ -19,6 +19,15 @@ describe('payloads out of the ring are collectable', () => {
     expect(await watched.alive()).toEqual([])
     expect(bus.lastEventId).toBe(301)
   })
+
+  it('after a trim, also if a replay has seen them', async () => {
+    const bus = busWith(0)
+    const watched = new Watched()
+    publishWatched(bus, watched, 100)
+    await bus.subscribe({ lastEventId: 0 }).return()
+    bus.trim()
+    expect(await watched.alive()).toEqual([])
+  })
 })
 
 describe('what a subscriber holds', () => {
