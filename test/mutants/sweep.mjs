@@ -11,7 +11,8 @@ import { Notes } from './notes.mjs'
 const EXCLUDED = [
   'test/{package,runtimes,demo,hosts,agents}/**',
   'test/conformance/crowds-*',
-  '**/{channel-memory,large-log}.*',
+  '**/channel-memory.*',
+  '**/large-log.heavy.*',
   '**/node_modules/**',
 ]
 
