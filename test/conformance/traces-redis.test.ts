@@ -31,7 +31,8 @@ function traceCommands(): string[] {
   let ofNodeRedis: object = createClient()
   while (!Object.hasOwn(ofNodeRedis, 'sendCommand')) ofNodeRedis = Object.getPrototypeOf(ofNodeRedis)
   type Command = unknown[] | { name: string; args: unknown[] }
-  for (const prototype of [ofNodeRedis, Redis.prototype, Redis6.prototype]) {
+  // With `IOREDIS_LIBRARY`, both imports of ioredis are the same class.
+  for (const prototype of new Set([ofNodeRedis, Redis.prototype, Redis6.prototype])) {
     const client = prototype as { sendCommand(command: Command, ...rest: unknown[]): unknown }
     const { sendCommand } = client
     const spy = vi.spyOn(client, 'sendCommand').mockImplementation(function (
