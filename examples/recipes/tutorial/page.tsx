@@ -54,6 +54,7 @@ function Inbox() {
   const [notes, setNotes] = useState<string[]>([])
   useEffect(() => {
     return watchBus(events.channel('inbox'), {
+      onReset: () => setNotes([]), // after a gap, the retained events arrive again
       onEvent: ({ data }) => setNotes((notes) => [...notes, `New in ${data.project}: ${data.title}`]),
     })
   }, [])
