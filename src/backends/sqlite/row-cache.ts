@@ -1,15 +1,15 @@
 /* The rows that replays have recently read from a file, so that a crowd of clients parses and encodes each event once. */
 
-import { getHeapStatistics } from 'node:v8'
 import type { BusEvent } from '../../core/event.ts'
+import { memoryLimit } from '../../core/heap.ts'
 import { after } from '../../util/timer.ts'
 import type { OpenLog } from './open-log.ts'
 
 /** For all logs of the file together, in characters of JSON plus `EVENT_WEIGHT` for each event. */
 const MAX_WEIGHT = 32 * 2 ** 20
 const MIN_WEIGHT = 8 * 2 ** 20
-/** Low, because the heap limit includes a young generation of up to 192 MiB, which cannot hold a cache. */
-const HEAP_SHARE = 1 / 32
+/** Low, because the cache comes on top of the memory budget. */
+const BUDGET_SHARE = 1 / 8
 const EVENT_WEIGHT = 200
 /** The cache is outside `maxTotalBytes`, so it is emptied this long after it began to fill. */
 const KEEP_MS = 10_000
@@ -36,7 +36,7 @@ export class RowCache {
   add(log: OpenLog, events: readonly BusEvent[], jsonLength: number): void {
     if (!events[0] || this.get(log, events[0].id)) return
     const row = { log, events, weight: jsonLength + events.length * EVENT_WEIGHT }
-    this.#maxWeight ??= Math.min(MAX_WEIGHT, Math.max(MIN_WEIGHT, heapLimit() * HEAP_SHARE))
+    this.#maxWeight ??= Math.min(MAX_WEIGHT, Math.max(MIN_WEIGHT, memoryLimit() * BUDGET_SHARE))
     for (const oldest of this.#rows) {
       if (this.#weight + row.weight <= this.#maxWeight) break
       this.#delete(oldest)
@@ -66,14 +66,5 @@ export class RowCache {
     if (index?.size === 0) this.#byEventId.delete(row.log)
     this.#rows.delete(row)
     this.#weight -= row.weight
-  }
-}
-
-/** In bytes. Infinity if the runtime does not report it. */
-function heapLimit(): number {
-  try {
-    return getHeapStatistics().heap_size_limit || Infinity
-  } catch {
-    return Infinity
   }
 }
