@@ -30,6 +30,8 @@ import { Subscribers } from './subscribers.ts'
 /** Returns the current bus of a name, and opens it if needed. Returns undefined once the name was deleted or its bus closed. */
 export type Successor = () => BusLike | PromiseLike<BusLike> | undefined
 
+export type Write = 'publish' | 'publishEphemeral' | 'end'
+
 type HubOptions = Omit<CheckedBusOptions, 'epoch' | 'startAfterId'>
 type AnyDiagnostic = Diagnostic | BackendDiagnostic
 type DiagnosticHandler = (diagnostic: AnyDiagnostic) => unknown
@@ -38,6 +40,8 @@ type Admitted = { readonly draft: Draft; readonly key: string | undefined }
 export class Hub implements ReaderHub {
   readonly store: Store
   readonly memory: BusMemory
+  /** Takes the writes to an `EventBus` that has ended, and returns their result. Its registry sets it. */
+  onLateWrite: ((method: Write, ...args: unknown[]) => unknown) | undefined
   readonly #options: HubOptions
   readonly #subscribers = new Subscribers()
   readonly #counts = { rejected: 0, refused: 0, evicted: 0, warned: 0, resyncs: 0 }
@@ -265,7 +269,7 @@ export class Hub implements ReaderHub {
   }
 
   close(drain: boolean): void {
-    this.#successor = undefined
+    this.#successor = this.onLateWrite = undefined
     // Nothing is left to close, and nothing is to be dropped.
     if (drain && this.#closed) return
     const hadEnded = drain && this.#ended
@@ -295,8 +299,8 @@ export class Hub implements ReaderHub {
   }
 
   /**
-   * Reports whether the bus has subscribers: immediately, when the first one joins, when the last one leaves, and for each
-   * event published without subscribers.
+   * Reports whether the bus has subscribers: immediately, when the first one joins, when the last one leaves, for each
+   * event published without subscribers, and at the end of an `EventBus`.
    */
   onUse(callback: (isSubscribed: boolean) => void): void {
     this.#useListeners.add(callback)

@@ -19,6 +19,11 @@ export function withKey(json: string, key: string | undefined): string {
   return `${json.slice(0, afterId)},"v":${JSON.stringify(key)}${json.slice(afterId)}`
 }
 
+/** Whether the event with this ID is in the row, and has the key. */
+export function hasKey({ json }: EventRow, id: number, key: string): boolean {
+  return json.includes(withKey(`{"id":${id},"v":1,`, key))
+}
+
 /** The keys in these rows, by the ID of their event. */
 export function keysOf(rows: readonly EventRow[]): Map<number, string> {
   const keys = new Map<number, string>()
