@@ -4,26 +4,28 @@
  * it costs little beside what the app itself allocates.
  */
 
-import { isBun, usedMemory } from './heap.ts'
+import { hasRoom, isBun, usedMemory } from './heap.ts'
 
-/** The heap is measured each time that this much weight has been added. Small programs never get this far, and need not load `node:v8`. */
-const STEP = 2 ** 18
-/** Publishing and delivering, with their garbage, stay below this many bytes of heap for each byte of weight. */
-const MAX_GROWTH = 8
-/** A garbage collection hides the growth of a step, so one step without growth proves nothing. */
-const QUIET_STEPS = 8
+/** The heap is measured each time that this much weight has been added. */
+const STEP = 2 ** 17
+/** A garbage collection hides the growth of a step, so a suspicion lasts for several. */
+const SUSPICION = 16 * STEP
+/** Bytes of heap for each byte of weight. Publishing stays below the first, and delivering to a few loops below the second. */
+const MAX_GROWTH_WHEN_FULL = 3
+const MAX_GROWTH = 16
 
-let measuredAt = 0
+/** Small programs never get to the first measurement, and need not load `node:v8`. */
+let measuredAt = STEP
 let lastUsed = 0
-/** Nothing is known before the first measurement. */
-let suspectUntil = STEP
+let suspectUntil = 2 * STEP
 
 /** Whether the newest events may hold slices of large strings. `added` is the weight of all events so far. */
 export function suspectsSlices(added: number): boolean {
   // Bun takes too long to answer.
   if (added - measuredAt >= STEP && !isBun()) {
     const used = usedMemory()
-    if (used - lastUsed > MAX_GROWTH * (added - measuredAt)) suspectUntil = added + QUIET_STEPS * STEP
+    const growth = (used - lastUsed) / (added - measuredAt)
+    if (growth > MAX_GROWTH || (growth > MAX_GROWTH_WHEN_FULL && !hasRoom())) suspectUntil = added + SUSPICION
     measuredAt = added
     lastUsed = used
   }

@@ -1,7 +1,8 @@
 /* A slice keeps its source alive. These tests read the real heap, and the process remembers its growth, so the file is isolated. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import v8 from 'node:v8'
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { BusRegistry, EventBus } from '../../src/index.ts'
 import { publish } from '../support/bus/bus.ts'
 import { range } from '../support/bus/frames.ts'
@@ -46,6 +47,15 @@ describe('a busy bus frees the sources of its excerpts', () => {
     let bus = new EventBus()
     expect(await retainedBy(() => (bus = previews(2000, 30_000)))).toBeLessThan(10 * MB)
     expect(bus.stats().ringEvents).toBe(2000)
+  })
+
+  it('in a full heap, also if they are only a few times as long', async () => {
+    const { getHeapStatistics } = v8
+    const spy = vi.spyOn(v8, 'getHeapStatistics')
+    spy.mockImplementation(() => ({ ...getHeapStatistics(), external_memory: 2 ** 40 }))
+    onTestFinished(() => spy.mockRestore())
+    calmDown()
+    expect(await retainedBy(() => previews(4000, 5000))).toBeLessThan(8 * MB)
   })
 })
 
