@@ -68,6 +68,8 @@ test("the API gets the headers of each protocol and the user's token, but no coo
     'acp-connection-id': 'c',
     'acp-session-id': 's',
     'sse-ephemeral': '1',
+    'cache-control': 'no-cache',
+    pragma: 'no-cache',
     origin: 'https://app',
   }
   const response = await fetch(url, { headers: { ...forwarded, cookie: 'a=b', authorization: 'Bearer bob' } })

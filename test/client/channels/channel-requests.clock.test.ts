@@ -147,6 +147,7 @@ describe('the request of a channel', () => {
 
   test('asks another origin for a poll without a preflight', async () => {
     vi.stubGlobal('location', new URL('http://app.test/'))
+    vi.stubGlobal('navigator', { onLine: true })
     const { server } = await request({ longPolling: true })
     expect([server.pollMs, ...server.last.headers.keys()]).toEqual([250, 'accept'])
   })

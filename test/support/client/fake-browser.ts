@@ -6,6 +6,7 @@ export interface FakeBrowser {
   /** Listeners of the page and its document. */
   readonly listeners: () => number
   goOnline(): void
+  goOffline(): void
   /** Fires an event of the page lifecycle. */
   dispatch(type: string): void
   show(): void
@@ -31,7 +32,8 @@ export function fakeBrowser({ url = 'http://page/', isWorker = false } = {}): Fa
   }
   const page = target()
   const document = { ...target(), visibilityState: 'visible' }
-  vi.stubGlobal('navigator', { onLine: true })
+  const navigator = { onLine: true }
+  vi.stubGlobal('navigator', navigator)
   vi.stubGlobal('location', new URL(url))
   vi.stubGlobal('addEventListener', page.addEventListener)
   vi.stubGlobal('removeEventListener', page.removeEventListener)
@@ -40,9 +42,14 @@ export function fakeBrowser({ url = 'http://page/', isWorker = false } = {}): Fa
     document.visibilityState = visibilityState
     document.events.dispatchEvent(new Event('visibilitychange'))
   }
+  const setOnline = (isOnline: boolean) => {
+    navigator.onLine = isOnline
+    page.events.dispatchEvent(new Event(isOnline ? 'online' : 'offline'))
+  }
   return {
     listeners: () => listeners,
-    goOnline: () => void page.events.dispatchEvent(new Event('online')),
+    goOnline: () => setOnline(true),
+    goOffline: () => setOnline(false),
     dispatch: (type) =>
       void (type.startsWith('page') ? page : document).events.dispatchEvent(new Event(type)),
     show: () => turn('visible'),
