@@ -5,6 +5,17 @@ export function isBrowser(): boolean {
   return !!globalThis.document || globalThis.navigator?.onLine !== undefined
 }
 
+export function isOffline(): boolean {
+  return globalThis.navigator?.onLine === false
+}
+
+/** Calls back when a browser loses its network. The returned function removes the listener. */
+export function onOffline(callback: () => void): () => void {
+  if (!isBrowser()) return () => {}
+  globalThis.addEventListener?.('offline', callback)
+  return () => globalThis.removeEventListener?.('offline', callback)
+}
+
 /** `front`: the page was focused or became visible. `suspended`: it is about to be frozen, cached for Back, or unloaded. */
 export type PageChange = 'front' | 'hidden' | 'suspended' | 'resumed'
 

@@ -136,10 +136,70 @@ describe('a stream in a browser', () => {
   })
 })
 
+describe('a stream whose browser goes offline', () => {
+  async function cutOffline(options: SseOptions = {}, isWorker = false) {
+    const browser = fakeBrowser({ isWorker })
+    const found = reading({ retryMs: 100, maxRetryMs: 100, ...options })
+    const first = (await found.server.latest()).answer('id: 8\ndata: a\n\n')
+    await found.server.latest()
+    browser.goOffline()
+    await found.server.latest()
+    const fail = async (times: number) => {
+      for (let failures = 0; failures < times; failures++) {
+        ;(await found.server.latest()).fail()
+        await pass(200)
+      }
+    }
+    return { ...found, browser, first, fail }
+  }
+
+  test.each([false, true])('is no longer open (in a worker: %s)', async (isWorker) => {
+    const { first, stream } = await cutOffline({}, isWorker)
+    expect([first.aborted, stream.readyState]).toEqual([true, 0])
+    stream.close()
+  })
+
+  test('continues if it can still reach its server, and then counts its failures', async () => {
+    const { server, stream, data, fail } = await cutOffline({ maxRetries: 1 })
+    const second = (await server.latest()).answer('id: 9\ndata: b\n\n')
+    await server.latest()
+    expect([second.lastEventId, stream.readyState, data]).toEqual(['8', 1, ['a', 'b']])
+    stream.reconnect()
+    await fail(2)
+    expect(stream.readyState).toBe(2)
+  })
+
+  test.each([0, 2])('keeps its %i retries until the browser is online', async (maxRetries) => {
+    const { browser, stream, fail } = await cutOffline({ maxRetries })
+    await fail(5)
+    browser.goOnline()
+    await fail(maxRetries)
+    expect(stream.readyState).toBe(0)
+    await fail(1)
+    expect(stream.readyState).toBe(2)
+  })
+
+  test('gives up as usual if it had no connection to lose', async () => {
+    const browser = fakeBrowser()
+    const { server, stream } = reading({ maxRetries: 0 })
+    const request = await server.latest()
+    browser.goOffline()
+    request.fail()
+    await server.latest()
+    expect([stream.readyState, server.exchanges.length]).toEqual([2, 1])
+  })
+
+  test('does not repeat a POST', async () => {
+    const { first, server, stream } = await cutOffline({ body: 'a question' })
+    expect([first.aborted, server.exchanges.length]).toEqual([false, 1])
+    stream.close()
+  })
+})
+
 describe('no listener is left in a browser', () => {
   const open = (browser: ReturnType<typeof fakeBrowser>, options: SseOptions = {}) => {
     const found = reading(options)
-    expect(browser.listeners()).toBe(2)
+    expect(browser.listeners()).toBe(3)
     return found
   }
 

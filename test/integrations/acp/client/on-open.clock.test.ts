@@ -1,5 +1,6 @@
 import fc from 'fast-check'
-import { beforeEach, describe, expect, test } from 'vitest'
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { fakeBrowser } from '../../../support/client/fake-browser.ts'
 import { passWithTurns } from '../../../support/clock.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../../support/runs.ts'
@@ -18,6 +19,26 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     await passSeconds(2)
     expect(page.notices.join()).toMatch(/^open(,retry)+,open$/)
   })
+
+  test.each([Infinity, 0])(
+    'onRetry is called when the browser goes offline, and onOpen when it is back (maxRetries: %d)',
+    async (maxRetries) => {
+      const browser = fakeBrowser()
+      onTestFinished(() => void vi.unstubAllGlobals())
+      const page = await deploy(setup).site.create({ stream: { maxRetries } })
+      page.network.goSilent()
+      browser.goOffline()
+      await passSeconds(1)
+      expect(page.notices.join()).toMatch(/^open(,retry)+$/)
+      await passSeconds(3)
+      page.network.goOnline()
+      browser.goOnline()
+      await passSeconds(2)
+      expect(page.notices.join()).toMatch(/^open(,retry)+,open$/)
+      await page.close()
+      expect(browser.listeners()).toBe(0)
+    },
+  )
 
   test('onOpen waits until the session is open again', async () => {
     const { site, agent } = deploy(setup)

@@ -32,6 +32,11 @@ export class Network {
     this.#disconnects.clear()
   }
 
+  /** Refuses new connections, and tells the open ones nothing. */
+  goSilent(): void {
+    this.#isDown = true
+  }
+
   goOnline(): void {
     this.#isDown = false
   }

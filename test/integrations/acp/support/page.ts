@@ -21,7 +21,7 @@ export interface PageOptions {
   showsOwnPrompts: boolean
   retryMs: number
   /** Replaces options of the client's stream. */
-  stream?: Pick<acp.AcpHttpStreamOptions, 'retryMs' | 'maxRetryMs' | 'onError'>
+  stream?: Pick<acp.AcpHttpStreamOptions, 'retryMs' | 'maxRetryMs' | 'maxRetries' | 'onError'>
   /** Like an editor, it does not load the history after a resync. */
   ignoresResync?: boolean
   clientCapabilities?: object
