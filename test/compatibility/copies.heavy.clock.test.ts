@@ -67,7 +67,7 @@ describe('a bus of another copy', () => {
     return registry
   }
 
-  async function project(bus: BusLike, options: object = {}) {
+  async function project(bus: BusLike, options: object = { load: () => null }) {
     const projection = user.state.createProjection(bus, { ...counting, ...options })
     await projection.ready
     return projection

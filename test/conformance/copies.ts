@@ -1,4 +1,6 @@
 import { expect, it } from 'vitest'
+import { AwaitService, handleEvents } from '../../src/extensions/router/index.ts'
+import { type BusEvent, readHistory } from '../../src/index.ts'
 import { range } from '../support/bus/frames.ts'
 import { until } from '../support/until.ts'
 import { nextFrame, type World } from './world.ts'
@@ -26,6 +28,27 @@ export function copies({ open }: World): void {
     expect(await reuseInput((input) => bus.publish(input))).toMatchObject(PUBLISHED)
     for (const subscription of [live, bus.subscribe({ lastEventId: 0 })])
       for (const input of PUBLISHED) expect(await nextFrame(subscription)).toMatchObject(input)
+  })
+
+  it('what a handler, a wait or a reader of history does to it reaches nobody else', async () => {
+    const { bus } = await open()
+    const seen: unknown[] = []
+    function edit(event: BusEvent): void {
+      seen.push(structuredClone(event))
+      const { data, to } = event as unknown as ReturnType<typeof inputOf>
+      data.job.done.push(0)
+      to.length = 0
+      expect(Object.isFrozen(event)).toBe(true)
+    }
+    const live = bus.subscribe()
+    for (const _ of range(1, 2)) handleEvents(bus, { type: 'step' }, edit)
+    const waiting = new AwaitService(bus).prepare('step', undefined).wait()
+    await bus.publish(inputOf(1))
+    edit((await waiting).event)
+    await until(() => seen.length === 3)
+    for (const _ of range(1, 2)) edit((await readHistory(bus)).events[0] as BusEvent)
+    seen.push(await nextFrame(live), await nextFrame(bus.subscribe({ lastEventId: 0 })))
+    expect(seen).toMatchObject(Array(7).fill(inputOf(1)))
   })
 
   it('so does an ephemeral event', async () => {

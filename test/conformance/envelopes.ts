@@ -75,7 +75,9 @@ export function envelopes({ open }: World): void {
     const snapshot = createProjection<unknown[]>(bus, {
       initial: [],
       reduce: (list, { data }) => [...list, data],
+      load: () => null,
     })
+    await snapshot.ready
     for (const depth of [3900, 512, 513, 100_000]) await bus.publish({ type: 'a', data: nested(depth) })
     await bus.end()
     const response = sseResponse(bus, new Request('http://localhost/'), { snapshot })

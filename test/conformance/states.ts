@@ -103,14 +103,6 @@ export function states(start: StartSite): void {
       expect(projection.value).toEqual(range(1, head))
     })
 
-    it('without `load` is told at once that it will need it', async () => {
-      const { bus, reports } = await (await start()).node()
-      createProjection(bus, { ...ids, load: () => null })
-      expect(reports).toEqual([])
-      createProjection(bus, ids)
-      expect(reports).toMatchObject([{ type: 'callback_error', error: { code: 'state_not_stored' } }])
-    })
-
     it.each([
       [60_000, [{ type: 'callback_error', error: { code: 'state_may_expire' } }]],
       [0, []],

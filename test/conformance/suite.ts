@@ -22,6 +22,7 @@ import { catchingUp } from './catching-up.ts'
 import { closing } from './closing.ts'
 import { conservation } from './conservation.ts'
 import { copies } from './copies.ts'
+import { views } from './views.ts'
 import { ending } from './ending.ts'
 import { envelopes } from './envelopes.ts'
 import { ephemeral } from './ephemeral.ts'
@@ -48,6 +49,7 @@ const parts = {
   publishing,
   envelopes,
   copies,
+  'projections and snapshots': views,
   resuming,
   filters,
   ephemeral,

@@ -1,6 +1,7 @@
 import { describe, expect, test, vi } from 'vitest'
 import type { LogEntry, LogFollower } from '../../../src/backends/log/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
+import { sseResponse } from '../../../src/server/web/index.ts'
 import { complete, DONE, EPOCH, range, resync } from '../../support/bus/frames.ts'
 import { passWithTurns } from '../../support/clock.ts'
 import {
@@ -377,7 +378,7 @@ describe('a gap', () => {
 
   test('is announced to a projection', async () => {
     const { bus, server } = await open()
-    const count = createProjection(bus, { initial: 0, reduce: (n) => n + 1 })
+    const count = createProjection(bus, { initial: 0, reduce: (n) => n + 1, load: () => null })
     await count.ready
     await bus.publish(TICK)
     server.replace('next')
@@ -461,12 +462,24 @@ describe('the first reader of an idle bus', () => {
     expect(await readAll(bus.subscribe())).toEqual([2, 3])
   })
 
+  test('is a stream whose snapshot of just { data } comes after the missed events', async () => {
+    const { bus, server } = await open({}, new QuietServer(), PAUSED)
+    server.write(2)
+    await passWithTurns(1000)
+    const calledAt: number[] = []
+    const snapshot = () => ({ data: calledAt.push(bus.lastEventId) })
+    const body = sseResponse(bus, new Request('http://localhost/'), { snapshot }).text()
+    await passWithTurns(100)
+    await bus.close()
+    expect([calledAt, await body]).toEqual([[2], expect.stringContaining(':2\nevent: snapshot')])
+  })
+
   test('is a projection that is ready with the missed events', async () => {
     const { bus, log, server } = await open({}, new QuietServer(), PAUSED)
     server.write(2)
     await passWithTurns(1000)
     const reply = holdReply(log.read)
-    const count = createProjection(bus, { initial: 0, reduce: (n) => n + 1 })
+    const count = createProjection(bus, { initial: 0, reduce: (n) => n + 1, load: () => null })
     const ready = outcomeOf(count.ready.then(() => count.value))
     await settle()
     await reply()

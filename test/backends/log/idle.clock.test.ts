@@ -31,7 +31,7 @@ test('a bus is checked only while it has a subscriber or a projection', async ()
   expect(await checksWithin(10_000, opened)).toEqual([0])
   const subscription = bus.subscribe()
   expect(await checksWithin(10_000, opened)).toEqual([10])
-  const projection = createProjection(bus, { initial: 0, reduce: (n) => n + 1 })
+  const projection = createProjection(bus, { initial: 0, reduce: (n) => n + 1, load: () => null })
   await subscription.return()
   await projection.ready
   expect(await checksWithin(10_000, opened)).toEqual([10])
@@ -51,7 +51,7 @@ test('an idle bus is checked while its driver has stopped its hints', async () =
 
 test('an ended bus is not checked', async () => {
   const opened = await open()
-  createProjection(opened.bus, { initial: 0, reduce: (n) => n + 1 })
+  createProjection(opened.bus, { initial: 0, reduce: (n) => n + 1, load: () => null })
   await opened.bus.end()
   expect(await checksWithin(10_000, opened)).toEqual([0])
 })

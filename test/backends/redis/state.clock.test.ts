@@ -74,7 +74,7 @@ describeOnRedis('a projection on Redis', () => {
   it('is the same on each node', async () => {
     const [a, b] = await pair(shared().url)
     await publish(a.bus, 3)
-    const streams = await Promise.all([a, b].map(async ({ bus }) => open(bus, createProjection(bus, ids))))
+    const streams = await Promise.all([a, b].map(async ({ bus }) => open(bus, createProjection(bus, { ...ids, load: () => null }))))
     await publish(b.bus, 3)
     for (const stream of streams) await shows(stream, range(1, 6))
   })
@@ -83,7 +83,7 @@ describeOnRedis('a projection on Redis', () => {
     const server = shared()
     const ahead = await node(server.url)
     const behind = await lagging(server)
-    const [newer, older] = [ahead, behind].map(({ bus }) => createProjection(bus, ids))
+    const [newer, older] = [ahead, behind].map(({ bus }) => createProjection(bus, { ...ids, load: () => null }))
     await publish(ahead.bus, 4)
     await until(() => newer?.lastEventId === 4)
     const streams = [await open(ahead.bus, older), await open(behind.bus, newer)]
@@ -99,7 +99,7 @@ describeOnRedis('a projection on Redis', () => {
     const server = shared()
     const { bus } = await node(server.url)
     const { epoch } = bus
-    const projection = createProjection(bus, ids)
+    const projection = createProjection(bus, { ...ids, load: () => null })
     const stream = await open(bus, projection)
     await publish(bus, 4)
     await shows(stream, range(1, 4))
@@ -281,7 +281,7 @@ describeOnRedis('a projection on Redis', () => {
       return { data: range(1, lastEventId), lastEventId }
     }
     const loaded = createProjection(late.bus, { ...ids, load })
-    const lost = createProjection(late.bus, ids)
+    const lost = createProjection(late.bus, { ...ids, load: () => null })
     await Promise.all([loaded.ready, lost.ready])
     const head = last(await publishTogether(other.bus, 1200))
     late.release()

@@ -56,9 +56,3 @@ test(
   },
   PROPERTY_TIMEOUT,
 )
-
-test('a projection without `load` is told at once that it will need it', () => {
-  const { bus, reports } = TestFile.forTest().observed()
-  createProjection(bus, ids)
-  expect(reports).toMatchObject([{ type: 'callback_error', error: { code: 'state_not_stored' } }])
-})

@@ -1,0 +1,41 @@
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { Program } from '../../support/programs.ts'
+import { TestFile } from '../../support/sqlite/bus.ts'
+import { TestDatabase } from '../../support/sqlite/database.ts'
+
+async function fileAfter(ending: string): Promise<TestFile> {
+  const file = TestFile.forTest()
+  const program = await Program.start('backends/sqlite/programs/exiting.ts', file.path, ending)
+  expect(await program.over).toBe(3)
+  return file
+}
+
+test.each(['exits', 'throws', 'publishes in its exit listener', 'closes its database in an earlier listener'])(
+  'a process that %s has stored every event that it published',
+  async (ending) => {
+    expect((await fileAfter(ending)).open().lastEventId).toBe(100)
+  },
+)
+
+test('a process that exits in its own transaction commits nothing of it', async () => {
+  const file = await fileAfter('exits in its own transaction')
+  const connection = new TestDatabase(file.path)
+  expect(connection.database.prepare('SELECT id FROM orders').all()).toEqual([])
+  connection.close()
+  expect(file.open().lastEventId).toBe(0)
+})
+
+test('the open files of all copies of the package share one listener, which goes with the last', async () => {
+  const before = process.listenerCount('exit')
+  const files = [TestFile.forTest(), TestFile.forTest()] as const
+  files[0].open()
+  const withOne = process.listenerCount('exit')
+  vi.resetModules()
+  const copy = await import('../../../src/backends/sqlite/index.ts')
+  const bus = copy.createSqliteBus({ ...files[1].source, key: 'bus' })
+  onTestFinished(() => bus.close())
+  expect([withOne, process.listenerCount('exit')]).toEqual([before + 1, before + 1])
+  bus.close()
+  files[0].close()
+  expect(process.listenerCount('exit')).toBe(before)
+})
