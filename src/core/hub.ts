@@ -40,6 +40,8 @@ type Admitted = { readonly draft: Draft; readonly key: string | undefined }
 export class Hub implements ReaderHub {
   readonly store: Store
   readonly memory: BusMemory
+  /** Called when an `EventBus` ends. Its registry sets it. */
+  onEnd: (() => void) | undefined
   /** Takes the writes to an `EventBus` that has ended, and returns their result. Its registry sets it. */
   onLateWrite: ((method: Write, ...args: unknown[]) => unknown) | undefined
   readonly #options: HubOptions
@@ -299,8 +301,8 @@ export class Hub implements ReaderHub {
   }
 
   /**
-   * Reports whether the bus has subscribers: immediately, when the first one joins, when the last one leaves, for each
-   * event published without subscribers, and at the end of an `EventBus`.
+   * Reports whether the bus has subscribers: immediately, when the first one joins, when the last one leaves, and for each
+   * event published without subscribers.
    */
   onUse(callback: (isSubscribed: boolean) => void): void {
     this.#useListeners.add(callback)

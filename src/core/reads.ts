@@ -69,7 +69,7 @@ export class Reads<T> {
   /** Answers the first waiting read with a value that bypasses the feed. There must be one. */
   handOver(value: T): void {
     const read = this.#first as PendingRead
-    this.#first = read.next
+    this.#remove(read)
     read.resolve({ value: (read.isBatch ? [value] : value) as never, done: false })
   }
 
@@ -80,10 +80,10 @@ export class Reads<T> {
         const value = (read.isBatch ? this.#takeBatch() : this.#take()) as never
         if (value === NOTHING && !this.#feed.isOver()) return
         // Off the list before it is called back, since its code may lead here again.
-        this.#first = read.next
+        this.#remove(read)
         read.resolve(value === NOTHING ? { value: undefined, done: true } : { value, done: false })
       } catch (error) {
-        this.#first = read.next
+        this.#remove(read)
         read.reject(error)
       }
     }
@@ -92,6 +92,12 @@ export class Reads<T> {
   /** The feed has discarded its values, and with them an error that no read has got. */
   discardFailure(): void {
     this.#failure = undefined
+  }
+
+  /** An answered read leads to its promise, and so would keep its value alive. */
+  #remove(first: PendingRead): void {
+    this.#first = first.next
+    if (!first.next) this.#last = undefined
   }
 
   #take(): T | typeof NOTHING {

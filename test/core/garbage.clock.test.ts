@@ -1,6 +1,7 @@
 /** The main memory bounds. A process of their own keeps the heap small, and so the collections short. */
 
 import { describe, expect, it } from 'vitest'
+import { EventBus } from '../../src/index.ts'
 import { busWith, publish } from '../support/bus/bus.ts'
 import { range } from '../support/bus/frames.ts'
 import { framesOf } from '../support/bus/reading.ts'
@@ -93,3 +94,12 @@ it.each([{}, { filter: () => true }])(
     expect([reference.deref(), bus.subscriberCount]).toEqual([undefined, 0])
   },
 )
+
+it('a subscription does not keep the last frame that it has handed to a waiting read', async () => {
+  const watched = new Watched()
+  const bus = new EventBus({ ringSize: 0 })
+  const subscription = bus.subscribe()
+  const isRead = subscription.next().then(({ done }) => !done)
+  bus.publish({ type: 'a', data: watched.payload() })
+  expect([await isRead, await watched.alive(), subscription.closed]).toEqual([true, [], false])
+})

@@ -71,28 +71,31 @@ describe('a quiet room', () => {
     return jobs
   }
 
-  it.each([100, 8000])('frees the source of a tail of %i characters', async (length) => {
+  it.each([100, 20_000])('frees the source of a tail of %i characters', async (length) => {
     let jobs = new BusRegistry()
     expect(await retainedBy(() => (jobs = finishedJobs(50, length)))).toBeLessThan(4 * MB)
     expect(jobs.stats()).toMatchObject({ buses: 0, ringEvents: 100 })
   })
 
-  it('makes one copy of the text so far, not one for each event', async () => {
-    const jobs = new BusRegistry()
-    for (const n of range(1, 30)) {
-      let text = ''
-      for (const line of range(1, 70)) {
-        text += `${n}: ${line}`.padEnd(200)
-        jobs.get(`${n}`).publish({ type: 'log', data: { text } })
+  it.each([4, 200])(
+    'does not copy the text so far for each event, with lines of %i characters',
+    async (length) => {
+      const jobs = new BusRegistry()
+      for (const n of range(1, length === 4 ? 100 : 10)) {
+        let text = ''
+        for (const line of range(1, 250)) {
+          text += `${line}`.padEnd(length, `${n}`)
+          jobs.get(`${n}`).publish({ type: 'log', data: { text } })
+        }
       }
-    }
-    const goQuiet = async () => {
-      vi.advanceTimersByTime(300_000)
-      for (const _ of range(1, 40)) await nextTurn()
-      return jobs
-    }
-    expect(await retainedBy(goQuiet)).toBeLessThan(4 * MB)
-  })
+      const goQuiet = async () => {
+        vi.advanceTimersByTime(300_000)
+        for (const _ of range(1, 40)) await nextTurn()
+        return jobs
+      }
+      expect(await retainedBy(goQuiet)).toBeLessThan(4 * MB)
+    },
+  )
 
   it('waits for a later turn if many go quiet together', async () => {
     const jobs = new BusRegistry()

@@ -65,7 +65,7 @@ describe.each<[string, BusRegistryOptions<EventBus>]>([
     expect(jobs.get('nightly')).toBe(held)
   })
 
-  it('passes on keys and ephemeral events, and nothing after close', () => {
+  it('passes on keys and ephemeral events, and a close as the end', () => {
     const { jobs } = finishedJob()
     const bus = jobs.get('nightly')
     const pay = () => bus.publish({ type: 'paid' }, { idempotencyKey: 'a' })?.id
@@ -74,7 +74,8 @@ describe.each<[string, BusRegistryOptions<EventBus>]>([
     jobs.get('nightly').subscribe({ onEphemeral })
     bus.publishEphemeral({ type: 'typing' })
     bus.close()
-    expect([onEphemeral.mock.calls.length, pay(), jobs.get('nightly').closed]).toEqual([1, undefined, false])
+    expect([onEphemeral.mock.calls.length, pay()]).toEqual([1, undefined])
+    expect(jobs.get('nightly')).toMatchObject({ ended: true, closed: false })
   })
 
   it('is not revived after delete', () => {
@@ -96,19 +97,38 @@ describe.each<[string, BusRegistryOptions<EventBus>]>([
     await collect()
     expect([held.lastEventId, later.map((bus) => bus.deref())]).toEqual([3, Array(4).fill(undefined)])
   })
-
-  it('is not free earlier, even if the job was silent for long', async () => {
-    const jobs = new BusRegistry(options)
-    const held = [jobs.get('nightly')]
-    publish(jobs.get('nightly'), 1)
-    vi.advanceTimersByTime(2 * IDLE_MS)
-    held.pop()?.end()
-    vi.advanceTimersByTime(IDLE_MS - 1000)
-    await collect()
-    expect(jobs.get('nightly').publish({ type: 'late' })).toBeUndefined()
-    expect(jobs.get('nightly').lastEventId).toBe(1)
-  })
 })
+
+/** The job was silent for long, and ended a moment ago. */
+async function lateEnd(jobs: BusRegistry, isHeld: boolean): Promise<EventBus[]> {
+  const held = [jobs.get('nightly')]
+  publish(jobs.get('nightly'), 1)
+  vi.advanceTimersByTime(2 * IDLE_MS)
+  held[0]?.end()
+  expect(jobs.size).toBe(0)
+  if (!isHeld) held.pop()
+  vi.advanceTimersByTime(IDLE_MS - 1000)
+  await collect()
+  return held
+}
+
+describe.each([true, false])(
+  'the name of a job that has just ended after a long silence (held: %s)',
+  (isHeld) => {
+    it('is not free while its history is kept', async () => {
+      const jobs = new BusRegistry()
+      const held = await lateEnd(jobs, isHeld)
+      expect(jobs.get('nightly').publish({ type: 'late' })).toBeUndefined()
+      expect([jobs.get('nightly').lastEventId, held.length]).toEqual([1, Number(isHeld)])
+    })
+
+    it('is free without a history', async () => {
+      const jobs = new BusRegistry({ idleMs: IDLE_MS })
+      const held = await lateEnd(jobs, isHeld)
+      expect([publish(jobs.get('nightly'), 1), held.length]).toEqual([[1], Number(isHeld)])
+    })
+  },
+)
 
 it('the next job of an async create gets every write in order', async () => {
   const jobs = new BusRegistry({ create: async () => new EventBus() })
