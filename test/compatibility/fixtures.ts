@@ -62,7 +62,4 @@ export function fixturesOf(backend: Backend): { folder: string; stored: Stored }
 /** The releases that run beside the current source. */
 export const RELEASES = fixtures.filter(({ hasArchive }) => hasArchive).map(({ folder }) => folder)
 
-/** The last release whose buses replace the stored ring with their own. */
-export const BEFORE_STORED_RINGS = '18291822'
-
 assert(RELEASES.length > 0, `no folder in fixtures has a ${ARCHIVE}`)

@@ -42,7 +42,7 @@ export function copies({ open }: World): void {
     }
     const live = bus.subscribe()
     for (const _ of range(1, 2)) handleEvents(bus, { type: 'step' }, edit)
-    const waiting = new AwaitService(bus).prepare('step', undefined).wait()
+    const waiting = new AwaitService(bus).await({ type: 'step' })
     await bus.publish(inputOf(1))
     edit((await waiting).event)
     await until(() => seen.length === 3)

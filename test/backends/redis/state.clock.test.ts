@@ -74,7 +74,9 @@ describeOnRedis('a projection on Redis', () => {
   it('is the same on each node', async () => {
     const [a, b] = await pair(shared().url)
     await publish(a.bus, 3)
-    const streams = await Promise.all([a, b].map(async ({ bus }) => open(bus, createProjection(bus, { ...ids, load: () => null }))))
+    const streams = await Promise.all(
+      [a, b].map(async ({ bus }) => open(bus, createProjection(bus, { ...ids, load: () => null }))),
+    )
     await publish(b.bus, 3)
     for (const stream of streams) await shows(stream, range(1, 6))
   })
@@ -83,7 +85,9 @@ describeOnRedis('a projection on Redis', () => {
     const server = shared()
     const ahead = await node(server.url)
     const behind = await lagging(server)
-    const [newer, older] = [ahead, behind].map(({ bus }) => createProjection(bus, { ...ids, load: () => null }))
+    const [newer, older] = [ahead, behind].map(({ bus }) =>
+      createProjection(bus, { ...ids, load: () => null }),
+    )
     await publish(ahead.bus, 4)
     await until(() => newer?.lastEventId === 4)
     const streams = [await open(ahead.bus, older), await open(behind.bus, newer)]

@@ -10,19 +10,23 @@ async function fileAfter(ending: string): Promise<TestFile> {
   return file
 }
 
-test.each(['exits', 'throws', 'publishes in its exit listener', 'closes its database in an earlier listener'])(
-  'a process that %s has stored every event that it published',
-  async (ending) => {
-    expect((await fileAfter(ending)).open().lastEventId).toBe(100)
-  },
-)
+test.each([
+  'exits',
+  'throws',
+  'publishes in its exit listener',
+  'closes its database in an earlier listener',
+])('a process that %s has stored every event that it published', async (ending) => {
+  expect((await fileAfter(ending)).open().lastEventId).toBe(100)
+})
 
 test('a process that exits in its own transaction commits nothing of it', async () => {
   const file = await fileAfter('exits in its own transaction')
   const connection = new TestDatabase(file.path)
-  expect(connection.database.prepare('SELECT id FROM orders').all()).toEqual([])
-  connection.close()
-  expect(file.open().lastEventId).toBe(0)
+  const { database } = connection
+  onTestFinished(() => connection.close())
+  expect(database.prepare('SELECT id FROM orders').all()).toEqual([])
+  expect(file.open({ database }).lastEventId).toBe(0)
+  file.close()
 })
 
 test('the open files of all copies of the package share one listener, which goes with the last', async () => {

@@ -1,8 +1,8 @@
 /* A projection with `load` and `save`, from one process to the next. */
 
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
-import { createProjection } from '../../../src/extensions/state/index.ts'
-import { EventBus, type Snapshot } from '../../../src/index.ts'
+import { createProjection, type Snapshot } from '../../../src/extensions/state/index.ts'
+import { EventBus } from '../../../src/index.ts'
 import { publish } from '../../support/bus/bus.ts'
 import { TestFile } from '../../support/sqlite/bus.ts'
 

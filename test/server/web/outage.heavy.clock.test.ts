@@ -85,7 +85,10 @@ describe.each(['a stream', 'long polls', 'a channel'])('a page on %s', (transpor
   it.each(FAILURES)('is not live while the backend is %s, and then misses nothing', async (failure) => {
     const { bus, writer, fail } = await deployment(failure)
     const page = watch(bus)
-    const [source, options] = sourceOf({ bus, snapshot: createProjection(bus, { ...counter, load: () => null }) })
+    const [source, options] = sourceOf({
+      bus,
+      snapshot: createProjection(bus, { ...counter, load: () => null }),
+    })
     const store = createStore(source, { ...counter, ...options })
     onTestFinished(() => store.close())
     store.subscribe(() => {})
