@@ -31,12 +31,12 @@ async function start() {
   })
   const api = `http://127.0.0.1:${port}/api/chat`
 
-  async function openTab(source = CLIENT) {
+  async function openTab(source = CLIENT, user?: string) {
     const { createTransport, load } = evaluate<{
-      createTransport(): { transport: ai.ChatTransport<ai.UIMessage> }
+      createTransport(user?: string): { transport: ai.ChatTransport<ai.UIMessage> }
       load(id: string): Promise<ai.UIMessage[]>
     }>(source.replaceAll('/api/chat', api), { ai, 'resumable-bus/fetch': fetchModule })
-    return new Chat({ id: 'c', transport: createTransport().transport, messages: await load('c') })
+    return new Chat({ id: 'c', transport: createTransport(user).transport, messages: await load('c') })
   }
   return { api, login, network, openTab, savedText: (user: string) => saved(user).map(textOf).join(' | ') }
 }
@@ -83,6 +83,26 @@ test('a first question that an expired login has failed can be retried', async (
   await tab.regenerate()
   expect(savedText('ann')).toBe('Q1 | A1.')
 })
+
+test.each([
+  ['all its messages', CLIENT],
+  ['only its last message', SENDS_LAST],
+])(
+  'a question that was never saved stays out of the next account if the page sends %s',
+  async (_, source) => {
+    const { login, openTab, savedText } = await start()
+    const tab = await openTab(source, 'ann')
+    login.user = ''
+    await tab.sendMessage({ text: 'Q1' })
+    login.user = 'bob'
+    await tab.regenerate()
+    await tab.regenerate({ body: { overwrite: true } })
+    expect([savedText('bob'), tab.error]).toMatchObject(['', { statusCode: 401 }])
+    login.user = 'ann'
+    await tab.regenerate()
+    expect(savedText('ann')).toBe('Q1 | A1.')
+  },
+)
 
 test('a page that sends only its last message continues its own chat, and no other', async () => {
   const { login, openTab, savedText } = await start()

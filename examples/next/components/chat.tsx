@@ -6,8 +6,8 @@ import { useResumableChat } from './use-resumable-chat'
 
 const textOf = ({ parts }: UIMessage) => parts.map((part) => (part.type === 'text' ? part.text : '')).join('')
 
-export function Chat({ id, saved }: { id: string; saved: UIMessage[] }) {
-  const { messages, error, isResponding, canSend, send, stop } = useResumableChat(id, saved)
+export function Chat({ id, user, saved }: { id: string; user: string; saved: UIMessage[] }) {
+  const { messages, error, isResponding, canSend, send, stop } = useResumableChat(id, user, saved)
   return (
     <section className="chat" aria-label="Chat">
       <div className="transcript">
