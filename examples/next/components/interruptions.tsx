@@ -7,7 +7,7 @@ const ACTIONS = [
   ['Disconnect', 'Resumes from the last byte.', disconnect],
   ['Reload', 'Rejoins the running response.', () => location.reload()],
   ['Open a second tab', 'Both tabs read one response.', () => open(location.href)],
-  ['Expire the login', 'Sign in again for the rest.', () => expireLogin().then(disconnect)],
+  ['Expire the login', 'Sign in again for the rest.', () => expireLogin()],
 ] as const
 
 export function Interruptions() {

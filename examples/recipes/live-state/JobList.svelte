@@ -3,9 +3,9 @@
 <script>
 import { createJobStore, isUnauthorized } from './job-store.ts'
 
-const { user, onLogout } = $props()
+const { onLogout } = $props()
 // svelte-ignore state_referenced_locally
-const store = createJobStore(user)
+const store = createJobStore()
 // biome-ignore lint/correctness/noUnusedVariables: the markup reads it.
 let jobs = $state.raw(store.getSnapshot())
 $effect(() =>

@@ -3,7 +3,8 @@
 import { DatabaseSync } from 'node:sqlite'
 import express from 'express'
 import session, { type SessionData } from 'express-session'
-import { endStreams, userIdOf } from './logout.ts'
+import { disconnectUser } from 'resumable-bus'
+import { idOf } from './routes.ts'
 
 type Login = { user?: { id: string } }
 
@@ -69,10 +70,10 @@ export const loginRoutes = express
     })
   })
   .post('/logout', (req, res, next) => {
-    const userId = userIdOf(req)
+    const userId = idOf(req)
     req.session.destroy((error) => {
       if (error) return next(error)
-      endStreams(userId)
+      disconnectUser(userId)
       res.redirect('/login')
     })
   })
