@@ -33,6 +33,7 @@ const peers = [
   { name: 'Socket.IO', start: nodeServer(withSocketIo), protocol: 'socket.io' },
 ]
 const siblings = [
+  { name: '`serveSse` with `user`', start: nodeServer(withUsers) },
   { name: '`serveChannels`', start: nodeServer(overChannels), protocol: 'channels' },
   { name: '`sseResponse` in Hono', start: nodeServer(inHono) },
   { name: '`serveSse` through Redis', start: nodeServer(throughRedis) },
@@ -153,6 +154,12 @@ function roomOf(bus, subscribe = (req, res) => serveSse(bus, req, res)) {
 
 function inMemory({ clients }) {
   return roomOf(new EventBus({ maxSubscribers: clients }))
+}
+
+function withUsers() {
+  const bus = new EventBus()
+  let users = 0
+  return roomOf(bus, (req, res) => serveSse(bus, req, res, { user: ++users }))
 }
 
 function overChannels() {

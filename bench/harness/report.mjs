@@ -9,6 +9,7 @@ const SECTION_ORDER = [
   'Busy room',
   'Many responses',
   'Event bus',
+  'Users',
   'Memory',
   'HTTP',
   'ACP',

@@ -7,6 +7,7 @@ import { disconnectUser, EventBus } from '../../../src/index.ts'
 import { channelsResponse, sseResponse } from '../../../src/server/web/index.ts'
 import { faultyFetch } from '../../../src/testing/index.ts'
 import { passWithTurns } from '../../support/clock.ts'
+import { buffering, type Handler } from '../../support/http/channels.ts'
 import { fakeClock } from '../../support/http/surfaces.ts'
 import { newUser } from '../../support/users.ts'
 
@@ -17,13 +18,15 @@ function site(login: Login, options: { snapshot?: () => { data: unknown } } = {}
   fakeClock()
   const bus = new EventBus()
   const server = { bus, login, requests: 0 }
-  const fetch = faultyFetch((request) => {
+  const handle: Handler = (request) => {
     server.requests++
     const route = { maxDurationMs: 60_000, ...server.login }
     return request.url.includes('/channels')
       ? channelsResponse(() => ({ bus, ...options }), request, route)
       : sseResponse(bus, request, { ...route, ...options })
-  })
+  }
+  const buffered = buffering(handle, 'everything')
+  const fetch = faultyFetch((request) => (request.url.includes('/buffered') ? buffered : handle)(request))
   return Object.assign(server, { fetch })
 }
 
@@ -45,9 +48,9 @@ function read(stream: AsyncIterable<unknown> & { close(): void }) {
 describe.each([
   ['connectBus', (fetch: Fetch) => connectBus('/', { fetch })],
   ['connectSse', (fetch: Fetch) => connectSse('/', { fetch })],
-  ['a poll', (fetch: Fetch) => connectBus('/', { fetch, transport: 'poll' })],
+  ['a poll', (fetch: Fetch) => connectBus('/buffered', { fetch })],
   ['a channel', (fetch: Fetch) => connectBus(channelOf(fetch))],
-])('%s', (_, connect) => {
+])('%s', (name, connect) => {
   const ann = { user: 'ann' }
 
   test.each<[Login, Login, number | undefined]>([
@@ -61,7 +64,8 @@ describe.each([
   ])('of %j that reconnects as %j fails with %s', async (first, second, status) => {
     const server = site(first)
     const tab = read(connect(server.fetch))
-    await passWithTurns(1000)
+    // Long enough to fall back to polls.
+    await passWithTurns(20_000)
     server.bus.publish({ type: 'said', data: 'note 1' })
     await passWithTurns(1000)
     server.login = second
@@ -75,7 +79,8 @@ describe.each([
     const user = newUser()
     const server = site({ user })
     const tab = read(connect(server.fetch))
-    await passWithTurns(1000)
+    // Long enough to fall back to polls.
+    await passWithTurns(20_000)
     const before = server.requests
     void disconnectUser(user)
     for (const n of [1, 2, 3, 4]) {
@@ -83,7 +88,7 @@ describe.each([
       await passWithTurns(10_000)
     }
     expect(tab).toEqual({ notes: ['note 1', 'note 2', 'note 3', 'note 4'] })
-    expect(server.requests - before).toBeLessThan(10)
+    expect(server.requests - before).toBeLessThan(name === 'a poll' ? 15 : 6)
   })
 })
 

@@ -91,7 +91,9 @@ describe.each(ROUTES)('$name', ({ open }) => {
 test('a poll ends at the disconnect of its user', async () => {
   fakeClock()
   const [bus, user] = [new EventBus(), newUser()]
-  const poll = new WebStream(sseResponse(bus, webRequest({ path: '/?poll=20000&lastEventId=0' }), { user }))
+  const poll = new WebStream(
+    sseResponse(bus, webRequest({ headers: { 'sse-poll': '20000', 'last-event-id': '0' } }), { user }),
+  )
   await passWithTurns(0)
   expect(poll.ended).toBe(false)
   void disconnectUser(user)
