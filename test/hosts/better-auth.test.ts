@@ -12,7 +12,8 @@ import { typeCheck } from './tutorial-project.ts'
 const RECIPE = recipeFile('better-auth.ts')
 
 /** Its arguments name the options that it has. `POST /outage` takes its database down. */
-const APP = `import { type HttpBindings, serve } from '@hono/node-server'
+const APP = `/// <reference types="node" />
+  import { serve } from '@hono/node-server'
   import { betterAuth } from 'better-auth'
   import { memoryAdapter } from 'better-auth/adapters/memory'
   import { admin } from 'better-auth/plugins'
@@ -20,7 +21,6 @@ const APP = `import { type HttpBindings, serve } from '@hono/node-server'
   import { BusRegistry } from 'resumable-bus'
   import { sseResponse } from 'resumable-bus/web'
   import { createAuthHelpers, databaseHooks } from './better-auth.ts'
-  import { untilLogout } from './logout.ts'
 
   const has = (option: string) => process.argv.includes(option)
   const tables: Record<string, object[]> = { user: [], session: [], account: [], verification: [] }
@@ -43,7 +43,7 @@ const APP = `import { type HttpBindings, serve } from '@hono/node-server'
     plugins: [admin({ defaultRole: 'admin', allowImpersonatingAdmins: true })],
   }
   const inboxes = new BusRegistry()
-  const app = new Hono<{ Bindings: HttpBindings }>()
+  const app = new Hono()
   ${RECIPE.match(/(?<=^ \* {3}).*/gm)?.join('\n')}
   ${printedCode('production/security.md', 'hono.ts')}
   app.get('/sessions', (c) => c.json(tables.session))
@@ -72,7 +72,7 @@ async function signUp(url: string, name: string) {
     .join('; ')
   expect(headers.cookie).toContain('session_data')
   const { id } = (await response.json()).user
-  const watch = (origin = url, method = 'GET') => fetch(`${origin}/events?user=${id}`, { method, headers })
+  const watch = (origin = url, method = 'GET') => fetch(`${origin}/events`, { method, headers })
   return { id, post, watch, reconnect: async (origin = url) => (await watch(origin, 'HEAD')).status }
 }
 
@@ -87,7 +87,7 @@ describeOnNode24('the Better Auth recipe', () => {
       join(import.meta.dirname, 'node_modules/better-auth'),
       inProject('node_modules/better-auth'),
     )
-    const files = { 'app.ts': APP, 'better-auth.ts': RECIPE, 'logout.ts': recipeFile('express/logout.ts') }
+    const files = { 'app.ts': APP, 'better-auth.ts': RECIPE }
     for (const [name, text] of Object.entries(files)) await writeFile(inProject(name), text)
   })
 

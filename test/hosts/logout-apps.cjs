@@ -4,7 +4,7 @@
  *   node logout-apps.cjs <express | passport | fastify | hono | koa> <session options as JSON>
  */
 const { readFileSync } = require('node:fs')
-const { BusRegistry, EventBus } = require('resumable-bus')
+const { BusRegistry, disconnectUser, EventBus } = require('resumable-bus')
 const { serveSse } = require('resumable-bus/node')
 const { sseResponse } = require('resumable-bus/web')
 
@@ -68,10 +68,10 @@ async function fastify() {
   await app.register(require('@fastify/cookie'))
   await app.register(require('@fastify/session'), { secret, cookie: { secure: false }, ...options })
   const userOf = (request) => request.session.user
-  const { endStreams } = printed({ app, inboxes, serveSse, userOf: async (request) => userOf(request) })
+  printed({ app, inboxes, serveSse, userOf: async (request) => userOf(request) })
   app.post('/login', async (request) => request.session.set('user', { id: 'ann' }))
   app.get('/account', (request, reply) => reply.code(userOf(request) ? 200 : 401).send())
-  app.post('/logout', (request) => request.session.destroy().then(() => endStreams('ann')))
+  app.post('/logout', (request) => request.session.destroy().then(() => disconnectUser('ann')))
   await app.listen({ port: 0, host: '127.0.0.1' })
 }
 
@@ -79,7 +79,7 @@ function hono() {
   const app = new (require('hono').Hono)()
   const sessions = new Map()
   const userOf = (c) => sessions.get(c.req.header('cookie'))
-  const { endStreams } = printed({ app, inboxes, sseResponse, userOf: async (c) => userOf(c) })
+  printed({ app, inboxes, sseResponse, userOf: async (c) => userOf(c) })
   app.post('/login', (c) => {
     sessions.set('session=1', { id: 'ann' })
     return c.body(null, 204, { 'set-cookie': 'session=1' })
@@ -87,7 +87,7 @@ function hono() {
   app.get('/account', (c) => c.body(null, userOf(c) ? 200 : 401))
   app.post('/logout', (c) => {
     sessions.clear()
-    endStreams('ann')
+    disconnectUser('ann')
     return c.body(null, 204)
   })
   require('@hono/node-server').serve({ fetch: app.fetch, port: 0, hostname: '127.0.0.1' })

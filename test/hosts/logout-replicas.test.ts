@@ -1,4 +1,4 @@
-/** The announcement of docs/production/security.md as printed, in two processes that share their sessions and a Redis bus. */
+/** The logout of docs/production/security.md as printed, in two processes that share their sessions and a Redis bus. */
 
 import { mkdir, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -7,7 +7,6 @@ import { link, usePackedProject } from '../package/support/project.ts'
 import { printedCode } from '../support/manual/printed.ts'
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
 import { describeOnNode24, serve, temporaryFolder } from './support.ts'
-import { typeCheck } from './tutorial-project.ts'
 
 const printed = (file: string) => printedCode('production/security.md', file)
 
@@ -18,13 +17,13 @@ import express from 'express'
 import session from 'express-session'
 import passport from 'passport'
 import { createClient } from 'redis'
-import { EventBus } from 'resumable-bus'
+import { EventBus, shareDisconnects } from 'resumable-bus'
+import { serveSse } from 'resumable-bus/node'
 import { createRedisBus } from 'resumable-bus/redis'
 
 const { REDIS_URL, SESSIONS, TIMEOUT_MS } = process.env
 const client = await createClient({ url: REDIS_URL }).on('error', () => {}).connect()
-globalThis.accessChanges = await createRedisBus({ client, key: 'access', timeoutMs: +TIMEOUT_MS, onDiagnostic() {} })
-const { revokeAccess } = await import('./access-changes.ts')
+shareDisconnects(await createRedisBus({ client, key: 'access', timeoutMs: +TIMEOUT_MS, onDiagnostic() {} }))
 const store = Object.assign(new session.Store(), {
   get: (id, done) => readFile(SESSIONS + id).then(JSON.parse).then((found) => done(null, found), () => done()),
   set: (id, value, done) => writeFile(SESSIONS + id, JSON.stringify(value)).then(() => done?.()),
@@ -34,7 +33,9 @@ passport.serializeUser((user, done) => done(null, user))
 passport.deserializeUser((user, done) => done(null, user))
 const app = express().use(session({ store, secret: 'test', resave: false, saveUninitialized: false }), passport.session())
 const bus = new EventBus()
-${printed('routes.ts').replaceAll('endStreams(', 'revokeAccess(').replace('maxDurationOf(req)', 'maxDurationOf(req, 600_000)')}
+${printed('routes.ts')}
+app.get('/events', (req, res) =>
+  req.user ? serveSse(bus, req, res, { user: req.user.id, maxDurationMs: 600_000 }) : res.sendStatus(401))
 app.post('/login/:id', (req, res) => req.login({ id: Number(req.params.id) }, () => res.end()))
 app.post('/say', (_, res) => res.json(bus.publish({ type: 'said', data: 'still here' })))
 app.listen(0, '127.0.0.1')`
@@ -52,8 +53,6 @@ describeOnNode24('a logout in several processes', () => {
           join(project().directory, 'node_modules', name),
         )
       await mkdir(folder())
-      await writeFile(join(folder(), 'logout.ts'), printed('logout.ts'))
-      await writeFile(join(folder(), 'access-changes.ts'), printed('access-changes.ts'))
       await writeFile(join(folder(), 'replica.mjs'), REPLICA)
     })
 
@@ -87,16 +86,6 @@ describeOnNode24('a logout in several processes', () => {
       return { redis, here, there, isOpen, ann: await logIn(1), bob: await logIn(2) }
     }
 
-    test('the announcement compiles', () =>
-      typeCheck(
-        project(),
-        '--noEmit',
-        '--strict',
-        '--skipLibCheck',
-        '--rewriteRelativeImportExtensions',
-        join(folder(), 'access-changes.ts'),
-      ))
-
     test.each(['/logout', '/login/3'])("%s ends only that user's streams, in both", async (path) => {
       const { there, ann, bob, isOpen } = await deploy()
       await ann.post(path)
@@ -109,7 +98,7 @@ describeOnNode24('a logout in several processes', () => {
       there.terminate('SIGSTOP')
       await redis.call('CLIENT', 'KILL', 'TYPE', 'pubsub')
       await ann.post('/logout')
-      await expect.poll(() => redis.call('XLEN', 'access')).toBe(2) // from the route and the hook
+      await expect.poll(() => redis.call('XLEN', 'access')).toBe(1)
       await redis.call('DEL', 'access')
       there.terminate('SIGCONT')
       await Promise.all([ann.remote.text(), bob.remote.text()])
@@ -129,7 +118,7 @@ describeOnNode24('a logout in several processes', () => {
       const { redis, here, ann, bob, isOpen } = await deploy(3000)
       await redis.kill()
       await ann.post('/logout')
-      await expect.poll(here.output).toContain('may not learn of this change')
+      await expect.poll(here.output).toContain('may not learn of')
       expect([(await bob.open(here)).status, await isOpen(ann.remote)]).toEqual([200, true])
     })
   })

@@ -43,8 +43,8 @@ describeOnNode24('the notifications app', () => {
   })
 
   test.each([
-    ["opens another user's inbox", 'inboxes.get(user)', "inboxes.get('alice')"],
-    ['trusts the URL', 'user = userIdOf(req)', 'user = req.query.user'],
+    ["opens another user's inbox", 'inboxes.get(user),', "inboxes.get('alice'),"],
+    ['trusts the URL', 'user = idOf(req)', 'user = req.query.user'],
   ])('fails that test if the route %s', async (_name, correct, faulty) => {
     const file = join(directory, 'routes.ts')
     const code = await readFile(file, 'utf8')
@@ -106,7 +106,7 @@ describeOnNode24('the notifications app', () => {
       const headers = await headersOf(his)
       await switched.getByText('Log out').click()
       await other.waitForURL('**/login')
-      const events = `${server.url}/inbox/events?user=alice`
+      const events = `${server.url}/inbox/events`
       expect((await fetch(events, { headers })).status).toBe(401)
       await notify('alice', 'Later')
       await expectInbox([alice], '2', 'alice: Private', 'alice: Later')

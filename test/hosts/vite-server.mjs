@@ -22,10 +22,9 @@ createServer((req, res) => {
   const token = (authorization ?? cookie)?.split(/[ =]/)[1]
   const session = sessions.get(token)
   const user = token?.split('-')[0]
-  const pageUser = new URL(req.url, 'http://localhost').searchParams.get('user') ?? user
-  if (!session || session.signal.aborted || pageUser !== user) return res.writeHead(401).end()
+  if (!session || session.signal.aborted) return res.writeHead(401).end()
   const { bus, snapshot } = users.get(user)
-  const options = { heartbeatMs, signal: session.signal }
+  const options = { heartbeatMs, user, signal: session.signal }
   const [, action, title] = req.url.split('/')
   if (action === 'start') {
     bus.publish({ type: 'started', data: { id: title, title } })

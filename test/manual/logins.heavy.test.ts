@@ -210,15 +210,14 @@ describe('resumable-server.ts', () => {
   })
 
   test("serves Security's Hono route, whose stream ends at a logout", async () => {
-    const { send, endStreams } = await start(`
+    const { send } = await start(`
 import { BusRegistry } from 'resumable-bus'
 import { sseResponse } from 'resumable-bus/web'
-${recipeFile('express/logout.ts').replace(/import .*/, 'const finished = () => {}')}
 ${recipeFile('resumable-server.ts')}
 const inboxes = new BusRegistry()
 { const userOf = async () => ({ id: 'ann' }); ${printedCode('production/security.md', 'hono.ts')} }`)
     const response = await send('ann', '/events')
-    endStreams('ann')
+    await root.disconnectUser('ann')
     expect([response.status, await response.text()]).toEqual([200, expect.stringContaining('retry')])
   })
 })

@@ -2,7 +2,6 @@
 
 import { EventEmitter, once } from 'node:events'
 import { createServer } from 'node:http'
-import * as stream from 'node:stream'
 import express from 'express'
 import pg from 'pg'
 import { expect, onTestFinished, test } from 'vitest'
@@ -11,48 +10,58 @@ import { connectBus } from '../../src/client/index.ts'
 import * as root from '../../src/index.ts'
 import * as node from '../../src/server/node/index.ts'
 import { listen } from '../support/http/write-rules.ts'
-import { evaluate, printedWith, recipeFile } from '../support/manual/printed.ts'
+import { evaluate, printedWith } from '../support/manual/printed.ts'
 import { describeWithDatabases } from '../support/postgres/bus.ts'
 
 /** The cookie is the user, and Ann is the only member. A lookup waits for `continue` if somebody listens for `begun`. */
 async function start(url: string) {
   const lookups = new EventEmitter()
+  const members = new Set(['ann'])
   async function isMember(user: string) {
+    const answer = members.has(user)
     if (lookups.emit('begun')) await once(lookups, 'continue')
-    return user === 'ann'
+    return answer
   }
   const app = express().use((req, _res, next) => {
     Object.assign(req, { user: req.headers.cookie && { id: req.headers.cookie } })
     next()
   })
-  const logout = evaluate<{ endStreams(user: string): void }>(recipeFile('express/logout.ts'), {
-    'node:stream': stream,
-  })
+  const pool = new pg.Pool({ connectionString: url })
+  const accessChanges = await postgres.createPostgresBus({ pool, key: 'access-changes' })
   const code = printedWith('guides/rooms.md', 'isMember')
-    .replace(/^declare function isMember.*/m, "import { app, isMember } from 'app'")
+    .replace(/^declare function isMember.*/m, "import { accessChanges, app, isMember } from 'app'")
     .replace('process.env.DATABASE_URL', JSON.stringify(url))
-  const { pool, rooms } = evaluate<{ pool: pg.Pool; rooms: root.BusRegistry }>(
-    `${code}export { pool, rooms }`,
-    {
-      app: { app, isMember },
-      express,
-      pg,
-      'resumable-bus': root,
-      'resumable-bus/node': node,
-      'resumable-bus/postgres': postgres,
-      './logout.ts': logout,
-    },
-  )
-  onTestFinished(() => rooms.close().then(() => pool.end()))
+    .replace("await createPostgresBus({ pool, key: 'access-changes' })", 'accessChanges') // CommonJS cannot await
+  const printed = evaluate<{ pool: pg.Pool; rooms: root.BusRegistry }>(`${code}export { pool, rooms }`, {
+    app: { accessChanges, app, isMember },
+    express,
+    pg,
+    'resumable-bus': root,
+    'resumable-bus/node': node,
+    'resumable-bus/postgres': postgres,
+  })
+  onTestFinished(async () => {
+    await Promise.all([printed.rooms.close(), accessChanges.close()])
+    await Promise.all([printed.pool.end(), pool.end()])
+  })
   const { host, port } = await listen(createServer(app))
-  const urlOf = (user: string) => `http://${host}:${port}/rooms/kitchen?user=${user}`
-  const say = (cookie: string, user = cookie) =>
-    fetch(urlOf(user), {
+  const room = `http://${host}:${port}/rooms/kitchen`
+  const say = (cookie: string, from = cookie) =>
+    fetch(room, {
       method: 'POST',
       headers: { cookie, 'content-type': 'application/json' },
-      body: '{"text":"hello"}',
+      body: JSON.stringify({ from, text: 'hello' }),
     })
-  return { ...logout, lookups, urlOf, say }
+  function follow(headers = { cookie: 'ann' }) {
+    const frames = connectBus(room, { lastEventId: 0, headers: () => headers, maxRetryMs: 10 })
+    onTestFinished(() => frames.close())
+    return frames
+  }
+  return { accessChanges, lookups, members, room, say, follow }
+}
+
+async function untilEnd(frames: AsyncIterable<unknown>) {
+  for await (const _frame of frames);
 }
 
 describeWithDatabases('private rooms', (databases) => {
@@ -60,29 +69,50 @@ describeWithDatabases('private rooms', (databases) => {
     const url = await databases.create()
     const [one, other] = [await start(url), await start(url)]
     expect((await one.say('ann')).status).toBe(204)
-    const frames = connectBus(other.urlOf('ann'), { lastEventId: 0, headers: { cookie: 'ann' } })
-    onTestFinished(() => frames.close())
-    expect((await frames.next()).value?.data).toEqual({ from: 'ann', text: 'hello' })
+    expect((await other.follow().next()).value?.data).toEqual({ from: 'ann', text: 'hello' })
   })
 
   test.each([
-    ['a visitor', '', '', 401],
-    ["the previous user's tab", 'ann', 'bo', 401],
-    ['a user who is no member', 'bo', 'bo', 403],
-  ])('refuse %s', async (_, cookie, user, status) => {
-    const { urlOf, say } = await start(await databases.create())
-    expect((await fetch(urlOf(user), { headers: { cookie } })).status).toBe(status)
-    expect((await say(cookie, user)).status).toBe(status)
+    ['a visitor', '', 401],
+    ['a user who is no member', 'bo', 403],
+  ])('refuse %s', async (_, cookie, status) => {
+    const { room, say } = await start(await databases.create())
+    expect((await fetch(room, { headers: { cookie } })).status).toBe(status)
+    expect((await say(cookie)).status).toBe(status)
   })
 
-  test('send nothing to a user who logs out during the lookup', async () => {
-    const { lookups, urlOf, say, endStreams } = await start(await databases.create())
-    await say('ann')
+  test("refuse the previous user's tab", async () => {
+    const { members, say, follow } = await start(await databases.create())
+    members.add('bo')
+    await say('bo')
+    const headers = { cookie: 'bo' }
+    const frames = follow(headers)
+    await frames.next()
+    headers.cookie = 'ann'
+    await root.disconnectUser('bo')
+    await expect(untilEnd(frames)).rejects.toMatchObject({ status: 401 })
+    expect((await say('ann', 'bo')).status).toBe(401)
+  })
+
+  test('end the stream of a member whom another process has removed', async () => {
+    const { accessChanges, members, say, follow } = await start(await databases.create())
+    members.add('cy')
+    await say('cy')
+    const frames = follow({ cookie: 'cy' })
+    await frames.next()
+    members.delete('cy')
+    await accessChanges.publish({ type: 'changed', data: { userId: 'cy' } })
+    await expect(untilEnd(frames)).rejects.toMatchObject({ status: 403 })
+  })
+
+  test('end the stream of a member who is removed during the lookup', async () => {
+    const { lookups, members, follow } = await start(await databases.create())
     const begun = once(lookups, 'begun')
-    const response = fetch(urlOf('ann'), { headers: { cookie: 'ann', 'last-event-id': '0' } })
+    const ended = untilEnd(follow())
     await begun
-    endStreams('ann')
+    members.delete('ann')
+    await root.disconnectUser('ann')
     lookups.emit('continue')
-    expect(await (await response).text()).not.toContain('hello')
+    await expect(ended).rejects.toMatchObject({ status: 403 })
   })
 })

@@ -1,4 +1,4 @@
-// Manual: docs/production/security.md
+// The recipe of c2179a56, which programs have copied. Do not change it.
 /// <reference types="node" />
 import { finished, type Writable } from 'node:stream'
 

@@ -1,9 +1,11 @@
-/** The shutdown signal of `untilLogout`, from docs/production/security.md. */
+/** A program that has its own copy of the recipe `logout.ts` of c2179a56. */
 
 import { getEventListeners } from 'node:events'
 import { PassThrough } from 'node:stream'
 import { expect, test } from 'vitest'
-import { endStreams, untilLogout } from '../../examples/recipes/express/logout.ts'
+import { EventBus } from '../../src/index.ts'
+import { sseResponse } from '../../src/server/web/index.ts'
+import { endStreams, untilLogout } from './recipes/logout.ts'
 
 const open = (id: string, shutdown?: AbortSignal) =>
   untilLogout({ user: { id } }, new PassThrough(), shutdown)
@@ -22,9 +24,14 @@ test('a shutdown ends only the streams that were given its signal, through one l
   expect(signals.map(({ reason }) => reason)).toEqual(['deploy', 'deploy', undefined, undefined, 'deploy'])
 })
 
-test("a logout ends its user's streams, with and without a shutdown signal", () => {
+test("a logout ends its user's streams, with and without a shutdown signal", async () => {
+  const bus = new EventBus()
   const { signal } = new AbortController()
-  const signals = [open('ann', signal), open('ann'), open('bob', signal)]
+  const bodies = [open('ann', signal), open('ann'), open('bob', signal)].map((signal) =>
+    sseResponse(bus, new Request('http://app/'), { maxDurationMs: 60_000, signal }).text(),
+  )
   endStreams('ann')
-  expect(signals.map(({ aborted }) => aborted)).toEqual([true, true, false])
+  bus.publish({ type: 'said', data: 'later' })
+  bus.end()
+  expect((await Promise.all(bodies)).map((text) => text.includes('later'))).toEqual([false, false, true])
 })
