@@ -4,6 +4,8 @@ import { EventBus } from '../dist/index.js'
 import { handleEvents } from '../dist/router.js'
 import { PAYLOAD } from './harness/tools.mjs'
 
+const ROWS = Array.from({ length: 100 }, (_, id) => ({ id, name: `row ${id}`, isDone: false }))
+
 export default {
   section: 'Router',
   sampling: { rounds: 3, warmups: 6, samples: 7 },
@@ -19,16 +21,25 @@ export default {
         { name: 'mitt', create: createMitt },
       ],
     },
+    {
+      title: '… with a string as data, which needs no copy',
+      unit: 'ns',
+      subject: { name: 'A string', create: createRouter, data: PAYLOAD.text },
+    },
+    {
+      title: '… with 100 rows, which each handler gets a copy of',
+      unit: 'ns',
+      subject: { name: '100 rows', create: createRouter, data: ROWS, bursts: 1 },
+    },
   ],
 }
 
 const SEGMENTS = ['tenant', 'region', 'service', 'entity', 'state', 'changed']
 const BURST = 64
 
-async function prepare({ create, bursts = 100 }) {
+async function prepare({ create, bursts = 100, data = PAYLOAD }) {
   const { on, emit } = await create()
   const type = SEGMENTS.join('.')
-  const data = PAYLOAD
   let left = 0
   let settle
 

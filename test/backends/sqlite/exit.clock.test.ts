@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { Program } from '../../support/programs.ts'
-import { TestFile } from '../../support/sqlite/bus.ts'
-import { TestDatabase } from '../../support/sqlite/database.ts'
+import { publishNotes, TestFile } from '../../support/sqlite/bus.ts'
+import { failing, TestDatabase } from '../../support/sqlite/database.ts'
 
 async function fileAfter(ending: string): Promise<TestFile> {
   const file = TestFile.forTest()
@@ -42,4 +42,22 @@ test('the open files of all copies of the package share one listener, which goes
   bus.close()
   files[0].close()
   expect(process.listenerCount('exit')).toBe(before)
+})
+
+test('an exit prints the events that it cannot store', () => {
+  const file = TestFile.forTest()
+  const connection = new TestDatabase(file.path)
+  const { disk, database } = failing(connection)
+  const [print, listeners] = [
+    vi.spyOn(console, 'error').mockImplementation(() => {}),
+    process.listeners('exit'),
+  ]
+  onTestFinished(() => print.mockRestore())
+  publishNotes(file.open({ database }), 1, 3)
+  disk.isFull = true
+  for (const listener of process.listeners('exit')) if (!listeners.includes(listener)) listener(0)
+  expect(`${print.mock.calls}`).toContain('lost 2 pending write(s)')
+  disk.isFull = false
+  file.close()
+  connection.close()
 })

@@ -189,6 +189,17 @@ describe('a stream whose browser goes offline', () => {
     expect([stream.readyState, server.exchanges.length]).toEqual([2, 1])
   })
 
+  test('does not repeat a stream without IDs', async () => {
+    const browser = fakeBrowser()
+    const { server, stream } = reading({})
+    const first = (await server.latest()).answer('data: a\n\n')
+    await server.latest()
+    browser.goOffline()
+    await server.latest()
+    expect([first.aborted, server.exchanges.length]).toEqual([false, 1])
+    stream.close()
+  })
+
   test('does not repeat a POST', async () => {
     const { first, server, stream } = await cutOffline({ body: 'a question' })
     expect([first.aborted, server.exchanges.length]).toEqual([false, 1])

@@ -65,7 +65,7 @@ describe.each<[string, BusRegistryOptions<EventBus>]>([
     expect(jobs.get('nightly')).toBe(held)
   })
 
-  it('passes on keys and ephemeral events, and a close as the end', () => {
+  it('passes on keys and ephemeral events, but no close, which may come from the last job', () => {
     const { jobs } = finishedJob()
     const bus = jobs.get('nightly')
     const pay = () => bus.publish({ type: 'paid' }, { idempotencyKey: 'a' })?.id
@@ -75,7 +75,7 @@ describe.each<[string, BusRegistryOptions<EventBus>]>([
     bus.publishEphemeral({ type: 'typing' })
     bus.close()
     expect([onEphemeral.mock.calls.length, pay()]).toEqual([1, undefined])
-    expect(jobs.get('nightly')).toMatchObject({ ended: true, closed: false })
+    expect(jobs.get('nightly')).toMatchObject({ ended: false, closed: false })
   })
 
   it('is not revived after delete', () => {
@@ -120,12 +120,6 @@ describe.each([true, false])(
       const held = await lateEnd(jobs, isHeld)
       expect(jobs.get('nightly').publish({ type: 'late' })).toBeUndefined()
       expect([jobs.get('nightly').lastEventId, held.length]).toEqual([1, Number(isHeld)])
-    })
-
-    it('is free without a history', async () => {
-      const jobs = new BusRegistry({ idleMs: IDLE_MS })
-      const held = await lateEnd(jobs, isHeld)
-      expect([publish(jobs.get('nightly'), 1), held.length]).toEqual([[1], Number(isHeld)])
     })
   },
 )

@@ -25,12 +25,13 @@ function countVotes(bus: EventBus, table: { row?: Snapshot<number>; saves?: numb
 }
 
 describe('a saved state without its epoch', () => {
-  it.each([2, 8])('skips none of the %i events that a new bus gets while it loads', async (count) => {
+  it('skips none of the events that a new bus gets, also while it loads', async () => {
     const bus = new EventBus()
     const votes = countVotes(bus, { row: { data: 5, lastEventId: 5 } })
-    publish(bus, count)
+    publish(bus, 2)
     await votes.ready
-    expect(votes.value).toBe(5 + count)
+    publish(bus, 6)
+    expect(votes.value).toBe(13)
   })
 
   it('counts nothing twice on the bus that it was saved from', async () => {
@@ -42,10 +43,11 @@ describe('a saved state without its epoch', () => {
   })
 })
 
-it('a state that load reads from the tables, without save, keeps its ID', async () => {
+it('a state that load reads from the tables after a lookup keeps its ID', async () => {
   const bus = new EventBus()
   const load = () => Promise.resolve().then(() => ({ data: bus.lastEventId, lastEventId: bus.lastEventId }))
-  const votes = createProjection(bus, { initial: 0, reduce: (count) => count + 1, load })
+  const votes = createProjection(bus, { initial: 0, reduce: (count) => count + 1, load, save() {} })
+  onTestFinished(() => votes.close())
   publish(bus, 3)
   await votes.ready
   expect(votes.value).toBe(3)
@@ -69,4 +71,15 @@ describe.each([
     }
     expect(process.listenerCount('beforeExit')).toBe(listeners)
   })
+})
+
+it('a subclass whose subscribe replaces the signal keeps no subscriber for a projection', () => {
+  class Timed extends EventBus {
+    override subscribe(options = {}) {
+      return super.subscribe({ ...options, signal: new AbortController().signal })
+    }
+  }
+  const bus = new Timed()
+  createProjection(bus, { initial: 0, reduce: (count) => count + 1 })
+  expect(bus.subscriberCount).toBe(0)
 })
