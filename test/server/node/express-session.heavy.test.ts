@@ -82,6 +82,16 @@ describe.each<[string, (bus: EventBus) => express.RequestHandler[]]>([
   })
 })
 
+test("a client's probe does not undo a logout during its lookup", async () => {
+  const { send, get, me } = await site(async (req, res) => {
+    await get('destroy')
+    return serveSse(new EventBus(), req, res)
+  })
+  await get('login')
+  expect((await send('stream', 'HEAD')).status).toBe(200)
+  expect(await me()).toEqual({ user: null })
+})
+
 describe.each(['resumable', 'a plain handler'])('the stream of %s', (kind) => {
   async function asked(login = 'login') {
     const owner = newUser()
