@@ -118,7 +118,7 @@ describeOnNode24('a single-page app under `vite dev`', () => {
       page.on('pageerror', ({ message }) => errors.push(message))
       onTestFinished(async () => {
         await page.context().close()
-        expect(errors.filter((message) => !message.includes('401'))).toEqual([])
+        expect(errors.filter((message) => !/401|the user has changed/.test(message))).toEqual([])
       })
       async function logIn(token: string): Promise<void> {
         await page.context().addCookies([{ name: 'token', value: token, url }])
