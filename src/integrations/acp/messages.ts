@@ -108,3 +108,10 @@ export function cancelledResponse({ id, method }: Message): Message {
   if (method === 'session/request_permission') return { jsonrpc: '2.0', id, result: CANCELLED_PERMISSION }
   return errorResponse(id, 'Request cancelled', undefined, RPC_REQUEST_CANCELLED)
 }
+
+/** Whether the response grants the permission that the request asks for. */
+export function isApproval({ params }: Message, { result }: Message): boolean {
+  const { optionId } = fieldsOf(fieldsOf(result).outcome)
+  const options = optionId === undefined ? [] : listOf(fieldsOf(params).options)
+  return options.some((option) => option.optionId === optionId && /^allow/.test(`${option.kind}`))
+}
