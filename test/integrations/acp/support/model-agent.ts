@@ -148,6 +148,7 @@ export class ModelAgent {
       respond({ sessionId: SESSION, ...this.#settings() })
     } else if (method === 'session/load' || method === 'session/resume') this.#open(message)
     else if (method === 'session/prompt') this.#prompt(message)
+    else if (method === 'session/list') respond({ sessions: [{ sessionId: SESSION, cwd: '/project' }] })
     else if (method === 'session/cancel') {
       if (this.isWorking) this.finish('cancelled')
     } else if (method !== undefined && id !== undefined) respond({})
