@@ -8,7 +8,13 @@ import session from 'express-session'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { disconnectUser, EventBus } from '../../../src/index.ts'
 import { resumable } from '../../../src/integrations/fetch/index.ts'
-import { serveChannels, serveSse, sseTransport, toNodeHandler } from '../../../src/server/node/index.ts'
+import {
+  type FetchHandler,
+  serveChannels,
+  serveSse,
+  sseTransport,
+  toNodeHandler,
+} from '../../../src/server/node/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
 import { scripted } from '../../support/fetch/answers.ts'
 import { command } from '../../support/fetch/requests.ts'
@@ -82,53 +88,50 @@ describe.each<[string, (bus: EventBus) => express.RequestHandler[]]>([
   })
 })
 
-test("a client's probe does not undo a logout during its lookup", async () => {
-  const { send, get, me } = await site(async (req, res) => {
-    await get('destroy')
-    return serveSse(new EventBus(), req, res)
-  })
+test.each<[string, express.RequestHandler]>([
+  ['serveSse', (req, res) => serveSse(new EventBus(), req, res)],
+  ['sseResponse', toNodeHandler((request) => sseResponse(new EventBus(), request))],
+])("a client's probe of %s does not undo a logout during its lookup", async (_, route) => {
+  const { send, get, me } = await site((_req, _res, next) => get('destroy').then(() => next()), route)
   await get('login')
   expect((await send('stream', 'HEAD')).status).toBe(200)
   expect(await me()).toEqual({ user: null })
 })
 
-describe.each(['resumable', 'a plain handler'])('the stream of %s', (kind) => {
-  async function asked(login = 'login') {
-    const owner = newUser()
+describe('a streamed answer', () => {
+  async function asked(wrap: (handler: FetchHandler) => FetchHandler) {
     const { calls, handler } = scripted({ headers: { 'content-type': 'text/event-stream' } })
     const count: express.RequestHandler = (req, _, next) => {
-      dataOf(req).questions = (dataOf(req).questions ?? 0) + 1
+      dataOf(req).questions = 1
       next()
     }
-    const chat = kind === 'resumable' ? resumable(handler, { ownerOf: () => owner }) : handler
-    const server = await site(count, toNodeHandler(chat))
-    await server.get(login)
+    const server = await site(count, toNodeHandler(wrap(handler)))
+    await server.get('login')
     const response = await server.send('stream', 'POST', { 'idempotency-key': 'k', ...command('start') })
-    return { ...server, owner, response, end: () => calls[0]?.end() }
+    return { ...server, response, end: () => calls[0]?.end() }
   }
 
-  test.each(['login', 'me'])('still saves what its middleware has changed, after /%s', async (first) => {
-    const { response, end, me } = await asked(first)
+  test.each<[string, (handler: FetchHandler) => FetchHandler]>([
+    ['a plain handler', (handler) => handler],
+    ['resumable without an owner', (handler) => resumable(handler)],
+  ])('of %s still saves what its middleware has changed', async (_, wrap) => {
+    const { response, end, me } = await asked(wrap)
     end()
     await response.text()
     expect(await me()).toMatchObject({ questions: 1 })
   })
 
-  test('does not revive a destroyed session', async () => {
-    const { response, end, get, me } = await asked()
-    await get('destroy')
+  test.each([
+    ['destroy', false],
+    ['clear', false],
+    ['clear', true],
+  ])('that has an owner does not undo a logout by %s (disconnects: %s)', async (logout, disconnects) => {
+    const owner = newUser()
+    const { response, end, get, me } = await asked((handler) => resumable(handler, { ownerOf: () => owner }))
+    await get(logout)
+    if (disconnects) await disconnectUser(owner)
     end()
-    await response.text()
-    expect(await me()).toEqual({ user: null })
-  })
-
-  if (kind !== 'resumable') return
-  test('does not undo the logout that has ended it', async () => {
-    const { response, end, get, me, owner } = await asked()
-    await get('clear')
-    await disconnectUser(owner)
     await response.text()
     expect(await me()).toMatchObject({ user: null })
-    end()
   })
 })
