@@ -1,7 +1,9 @@
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { Deployment, type DeploymentOptions, SETUPS } from '../integrations/acp/support/deployment.ts'
 import type { Page } from '../integrations/acp/support/page.ts'
+import { Tab } from '../integrations/acp/support/tab.ts'
 import { until } from '../support/until.ts'
+import { RELEASES } from './fixtures.ts'
 import { ORDERS, useVersions } from './rolling-deploy.ts'
 
 const packageOf = useVersions()
@@ -111,5 +113,33 @@ describe.each(ORDERS)('%s clients with the %s bridge', (clients, bridge) => {
       await expectNextTurn(site, page)
       expect(agent.signals).toHaveLength(2)
     })
+  })
+})
+
+describe.each(RELEASES)('attachSession with the %s bridge', (release) => {
+  test.each(SETUPS)('shares a turn and its approval, in version $version over $transport', async (setup) => {
+    const site = new Deployment(setup, { createBridge: packageOf(release).acp.createAcpBridge })
+    const { agent } = site
+    const tabs = [new Tab(site, setup)]
+    onTestFinished(() => {
+      for (const tab of tabs) tab.unload()
+      return site.close()
+    })
+    const [first] = tabs as [Tab]
+    const turn = first.session.prompt('go')
+    await until(() => agent.isWorking)
+    agent.say('one ')
+    const second = new Tab(site, setup, { sessionId: await first.session.ready })
+    tabs.push(second)
+    first.network.goOffline()
+    const id = agent.requestPermission()
+    await until(() => second.dialogs.length === 1)
+    second.dialogs[0]?.approve()
+    await until(() => agent.responsesTo(id).length === 1)
+    agent.say('two')
+    agent.finish()
+    first.network.goOnline()
+    expect([await turn, first.text]).toEqual([{ state: 'idle', stopReason: 'end_turn' }, '[go]one two'])
+    await until(() => second.text === first.text)
   })
 })

@@ -89,7 +89,9 @@ export class StoringAgents {
     const stored = this.stored.get(sessionId)
     if (method === 'initialize') {
       const fields =
-        this.#version === 2 ? { capabilities: { session: {} } } : { agentCapabilities: this.capabilities }
+        this.#version === 2
+          ? { info: { name: 'agent', version: '1' }, capabilities: { session: {} } }
+          : { agentCapabilities: this.capabilities }
       send({ id, result: { protocolVersion: this.#version, ...fields } })
     } else if (method === 'authenticate' || method === 'auth/login') {
       process.isLoggedIn = true

@@ -1,0 +1,320 @@
+import { client } from '@agentclientprotocol/sdk'
+import { beforeEach, describe, expect, onTestFinished, test } from 'vitest'
+import { attachSession } from '../../../../src/integrations/acp/index.ts'
+import type { Message } from '../../../support/acp/agent.ts'
+import { passWithTurns } from '../../../support/clock.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
+import { type DeploymentOptions, flush, SETUPS, type Setup, setupsOf } from '../support/deployment.ts'
+import { SESSION } from '../support/model-agent.ts'
+import { delayOpening, deploy, isOpen, passSeconds } from '../support/scenes.ts'
+import { StoringAgents } from '../support/storing-agents.ts'
+import { Tab, type TabOptions } from '../support/tab.ts'
+
+beforeEach(() => void fakeClock())
+
+/** A tab with a new conversation. */
+async function attached(setup: Setup, options?: DeploymentOptions) {
+  const { site, agent } = deploy(setup, options)
+  async function attach(tabOptions?: TabOptions): Promise<Tab> {
+    const tab = new Tab(site, setup, tabOptions)
+    onTestFinished(() => tab.unload())
+    await passWithTurns(100)
+    return tab
+  }
+  function fail({ id }: Message): true {
+    agent.send({ id, error: { code: -32603, message: 'Internal error' } })
+    return true
+  }
+  return { site, agent, attach, fail, tab: await attach() }
+}
+
+/** That tab shows `[go]one `, and the turn is running. */
+async function inTurn(setup: Setup, options?: DeploymentOptions) {
+  const scene = await attached(setup, options)
+  const outcome = scene.tab.prompt('go')
+  await flush()
+  scene.agent.say('one ')
+  await flush()
+  return { ...scene, outcome }
+}
+
+async function afterTurn(setup: Setup, options?: DeploymentOptions) {
+  const scene = await inTurn(setup, options)
+  scene.agent.finish()
+  await flush()
+  return scene
+}
+
+describe.each(SETUPS)('in version $version over $transport', (setup) => {
+  describe('prompt', () => {
+    test('resolves at the end of its turn, when each view has the prompt and the reply once', async () => {
+      const { agent, attach, tab, outcome } = await inTurn(setup)
+      const other = await attach({ sessionId: SESSION })
+      expect([outcome, tab.state.turn, other.state.turn]).toEqual([
+        {},
+        { state: 'running' },
+        { state: 'running' },
+      ])
+      agent.finish('max_tokens')
+      await flush()
+      expect([outcome, other.text]).toEqual([{ result: 'max_tokens', text: '[go]one ' }, '[go]one '])
+      expect([other.state.turn, agent.received.filter(isOpen)]).toEqual([
+        { state: 'idle', stopReason: 'max_tokens' },
+        [],
+      ])
+    })
+
+    test('resolves only once a gap is repaired, and no view has a hole until then', async () => {
+      const { agent, tab, outcome } = await inTurn(setup, { ringSize: 8 })
+      tab.network.goOffline()
+      for (let n = 0; n < 30; n++) agent.say(`${n} `)
+      agent.finish()
+      await passSeconds(1)
+      expect(tab.state.isReconnecting).toBe(true)
+      tab.network.goOnline()
+      await passSeconds(2)
+      const text = agent.view.text(SESSION)
+      expect([outcome, tab.state.isReconnecting]).toEqual([{ result: 'end_turn', text }, false])
+      expect(tab.texts.filter((shown) => !text.startsWith(shown))).toEqual([])
+    })
+
+    test('rejects if the agent refuses it, and the next one works', async () => {
+      const { agent, tab, fail } = await attached(setup)
+      agent.intercept = (message) => message.method === 'session/prompt' && fail(message)
+      const refused = tab.prompt('bad')
+      await flush()
+      expect([refused.result, tab.state.turn.state]).toEqual(['rejected: -32603', 'idle'])
+      agent.intercept = () => false
+      const next = tab.prompt('go')
+      await flush()
+      agent.finish()
+      await flush()
+      expect(next.result).toBe('end_turn')
+    })
+
+    test('rejects at close, which leaves the agent working and the turn interrupted', async () => {
+      const { site, tab, outcome } = await inTurn(setup)
+      tab.session.close()
+      await flush()
+      expect([outcome.result, tab.state.status, tab.state.turn]).toEqual([
+        'rejected: closed',
+        'closed',
+        { state: 'interrupted' },
+      ])
+      expect(site.agent.isWorking).toBe(true)
+    })
+
+    test('that waits for a load is given back at a stop', async () => {
+      const { site, agent, attach } = await afterTurn(setup)
+      await site.restart()
+      delayOpening(agent, 3000)
+      const tab = await attach({ sessionId: SESSION })
+      const outcome = tab.prompt('never')
+      tab.session.stop()
+      await passSeconds(8)
+      expect([outcome.result, agent.calls('session/prompt').length]).toEqual(['rejected: cancelled', 1])
+    })
+
+    test('is never sent again after a restart, and its turn is interrupted', async () => {
+      const { site, agent, tab, outcome } = await inTurn(setup)
+      await site.restart()
+      await passSeconds(3)
+      expect([outcome.result, tab.text, tab.state.turn.state]).toEqual([
+        'interrupted',
+        '[go]one ',
+        'interrupted',
+      ])
+      expect(agent.calls('session/prompt')).toHaveLength(1)
+    })
+  })
+
+  describe('stop', () => {
+    test("aborts a dialog, cancels its request without the handler, and drops the user's late click", async () => {
+      const { agent, tab } = await inTurn(setup)
+      agent.intercept = ({ method }) => method === 'session/cancel'
+      const id = agent.requestPermission()
+      await flush()
+      tab.session.stop()
+      await flush()
+      expect(tab.dialogs.map(({ signal }) => signal.aborted)).toEqual([true])
+      tab.dialogs[0]?.approve()
+      await flush()
+      const last = agent.received.slice(-2).map(({ method, result }) => method ?? result.outcome.outcome)
+      expect([last, agent.responsesTo(id).length]).toEqual([['session/cancel', 'cancelled'], 1])
+    })
+
+    test('keeps another tab from approving, also a request that has crossed it', async () => {
+      const { site, agent, attach } = await inTurn(setup)
+      const [stopper, other] = [await site.join(), await attach({ sessionId: SESSION })]
+      agent.intercept = ({ method }) => method === 'session/cancel'
+      const ids = [agent.requestPermission()]
+      await flush()
+      stopper.send({ method: 'session/cancel', params: { sessionId: SESSION } })
+      await flush()
+      ids.push(agent.requestPermission())
+      await flush()
+      for (const dialog of other.dialogs) dialog.approve()
+      await flush()
+      const outcomes = ids.flatMap((id) => agent.responsesTo(id).map(({ result }) => result.outcome.outcome))
+      expect(outcomes).toEqual(['cancelled', 'cancelled'])
+    })
+
+    test('reaches the agent although close follows at once', async () => {
+      const { agent, tab } = await inTurn(setup)
+      tab.session.stop()
+      tab.session.close()
+      await passSeconds(3)
+      expect(agent.calls('session/cancel')).toHaveLength(1)
+    })
+  })
+
+  describe('opening', () => {
+    test('resets the view and reports the state once attachSession has returned', async () => {
+      const { site } = deploy(setup)
+      const calls: string[] = []
+      const tab = new Tab(site, setup, {
+        onReset: () => calls.push('reset'),
+        onChange: ({ status }) => calls.push(status),
+      })
+      onTestFinished(() => tab.unload())
+      expect(calls).toEqual([])
+      await flush()
+      expect([[...new Set(calls)], await tab.session.ready]).toEqual([['reset', 'loading', 'live'], SESSION])
+    })
+
+    test('names the program only in the field of its version', async () => {
+      const { agent } = await attached(setup)
+      const { info, clientInfo } = agent.calls('initialize')[0].params
+      expect([clientInfo?.name, info?.name]).toEqual(
+        setup.version === 1 ? ['tab', undefined] : [undefined, 'tab'],
+      )
+    })
+
+    test("uses the conversation's own folder, from the list or from storage", async () => {
+      const { site, agent, attach, tab } = await afterTurn(setup)
+      tab.unload()
+      const lists = []
+      for (const storage of [new Map(), tab.storage]) {
+        await site.restart()
+        const joined = await attach({ sessionId: SESSION, cwd: '/elsewhere', storage })
+        await passSeconds(1)
+        expect(joined.text).toBe('[go]one ')
+        joined.unload()
+        lists.push(agent.calls('session/list').length)
+      }
+      expect([lists, [...new Set(agent.received.filter(isOpen).map(({ params }) => params.cwd))]]).toEqual([
+        [1, 1],
+        ['/project'],
+      ])
+    })
+
+    test('a conversation that is gone takes no prompt, until open starts a new one', async () => {
+      const { agent, attach } = await attached(setup)
+      const tab = await attach({ sessionId: 'unknown' })
+      await expect(tab.session.ready).rejects.toMatchObject({ code: 'session_expired' })
+      const outcome = tab.prompt('go on')
+      await flush()
+      expect([tab.state.status, outcome.result]).toEqual(['gone', 'rejected: session_expired'])
+      expect(
+        agent.received.filter((message) => isOpen(message) || message.method === 'session/prompt'),
+      ).toEqual([])
+      await tab.session.open()
+      expect(tab.state).toMatchObject({ status: 'live', sessionId: SESSION, error: undefined })
+    })
+
+    test('a load that has failed is tried again by the next prompt', async () => {
+      const { site, agent, attach, fail, tab: first } = await afterTurn(setup)
+      first.unload()
+      await site.restart()
+      agent.intercept = (message) => isOpen(message) && fail(message)
+      const tab = await attach({ sessionId: SESSION })
+      expect(tab.state).toMatchObject({ status: 'failed', error: { code: -32603 } })
+      agent.intercept = () => false
+      tab.prompt('more')
+      await flush()
+      await flush()
+      expect(tab.text).toBe('[go]one [more]')
+    })
+
+    test('says so if the history is incomplete', async () => {
+      const { agent, attach } = await inTurn(setup, { limits: { maxTranscriptBytes: 2000 } })
+      for (let n = 0; n < 10; n++)
+        agent.update({ sessionUpdate: 'tool_call_update', toolCallId: `${n}`, title: 'x'.repeat(500) })
+      await flush()
+      expect((await attach({ sessionId: SESSION })).state).toMatchObject({
+        status: 'live',
+        isIncomplete: true,
+      })
+    })
+
+    test('a conversation that has moved is taken back only by open', async () => {
+      const agents = new StoringAgents(setup.version)
+      const { site, tab } = await attached(setup, { connectAgent: agents.connect })
+      tab.network.goOffline()
+      await flush()
+      const phone = await site.connect({ query: '?phone' })
+      await phone.open('s0')
+      phone.network.goOffline()
+      tab.network.goOnline()
+      await passSeconds(5)
+      expect([tab.state.status, agents.holdersOf('s0')]).toEqual(['moved', ['?phone']])
+      void tab.session.open()
+      await passSeconds(5)
+      expect([tab.state.status, agents.holdersOf('s0')]).toEqual(['live', ['']])
+    })
+  })
+})
+
+describe.each(setupsOf(1))('in version 1 over $transport', (setup) => {
+  test("a prompt waits for another tab's turn, and is given back at a stop", async () => {
+    const { agent, attach, outcome } = await inTurn(setup)
+    const other = await attach({ sessionId: SESSION })
+    const waiting = other.prompt('next')
+    await flush()
+    other.session.stop()
+    await passSeconds(1)
+    expect([outcome.result, waiting.result]).toEqual(['cancelled', 'rejected: cancelled'])
+    expect(agent.calls('session/prompt')).toHaveLength(1)
+  })
+
+  test('a prompt whose response was lost rejects if only an earlier, equal one is in the history', async () => {
+    const { site, agent, tab } = await afterTurn(setup)
+    agent.intercept = ({ method }) => method === 'session/prompt'
+    tab.network.throttle(0)
+    const outcome = tab.prompt('go')
+    await flush()
+    tab.network.goOffline()
+    await site.restart()
+    tab.network.throttle(Infinity)
+    tab.network.goOnline()
+    await passSeconds(3)
+    expect(outcome).toEqual({ result: 'rejected: connection_lost', text: '[go]one ' })
+  })
+})
+
+describe.each(setupsOf(2))('in version 2 over $transport', (setup) => {
+  test("a prompt resolves with its own turn's end, although another turn follows at once", async () => {
+    const { agent, outcome } = await inTurn(setup)
+    agent.finish('max_tokens')
+    agent.setState('running')
+    await flush()
+    expect(outcome.result).toBe('max_tokens')
+  })
+
+  test('a turn that fails rejects its prompt', async () => {
+    const { agent, outcome } = await inTurn(setup)
+    agent.finish('error')
+    await flush()
+    expect(outcome.result).toBe('rejected: turn_failed')
+  })
+})
+
+test.each<[string, object, object]>([
+  ['name', { sessions: [] }, { name: undefined }],
+  ['sessionId', { sessions: [] }, { sessionId: 7 }],
+  ['stream', {}, {}],
+])('attachSession refuses an invalid %s', (what, stream, options) => {
+  expect(() =>
+    attachSession(client(), stream as never, { name: 'tab', cwd: '/', onReset() {}, ...options }),
+  ).toThrow(expect.objectContaining({ code: 'invalid_argument', message: expect.stringContaining(what) }))
+})
