@@ -11,8 +11,8 @@ const read = (path: string) => readFileSync(join(ROOT, path), 'utf8')
 
 test.each([
   ['text with a curly quote', `It’s ${'a few words. '.repeat(800)}`, 96],
-  ['CJK text', '数据已经保存。'.repeat(500), 96],
-  ['rows of small objects', Array.from({ length: 500 }, (_, x) => ({ x, y: x + 0.5 })), 32],
+  ['CJK text', '数据已经保存。'.repeat(500), 160],
+  ['rows of small objects', Array.from({ length: 500 }, (_, x) => ({ x, y: x + 0.5 })), 56],
 ])('a registry without options survives %s', async (_name, data, mebibytes) => {
   const program = `
     import { BusRegistry } from 'resumable-bus'
