@@ -305,7 +305,7 @@ describe.each(setupsOf(2))('in version 2 over $transport', (setup) => {
     const { agent, outcome } = await inTurn(setup)
     agent.finish('error')
     await flush()
-    expect(outcome.result).toBe('rejected: turn_failed')
+    expect(outcome.result).toBe('rejected: run_failed')
   })
 })
 
