@@ -148,3 +148,61 @@ describe.each(['HTTP', 'WebSocket'])('over %s', (transport) => {
     )
   })
 })
+
+describe('the WebSocket of another origin', () => {
+  type Authorize = NonNullable<AcpBridgeOptions['authorize']>
+  const header =
+    (name: string): Authorize =>
+    ({ headers }) =>
+      headers.has(name) && 'ada'
+  const query: Authorize = ({ url }) => new URL(url).searchParams.get('token') ?? false
+
+  /** The page adds whatever a page can. */
+  async function upgrade(options: Partial<AcpBridgeOptions>, added: Headers = {}) {
+    const { bridge, diagnostics } = scene(options)
+    const headers = {
+      host: 'a.example',
+      origin: 'https://b.example',
+      'sec-websocket-protocol': 'x',
+      ...added,
+    }
+    const result = await bridge.handleUpgrade(new Request('http://a.example/acp?token=x', { headers }))
+    expect(diagnostics).toEqual([])
+    return typeof result === 'function' ? 'open' : `${result.status} ${await result.text()}`
+  }
+
+  describe.each<[string, Authorize, Headers?]>([
+    ['a constant user', () => 'ada'],
+    ['no user', () => true],
+    ["a gateway's header", header('x-forwarded-user'), { 'x-forwarded-user': 'ada' }],
+    ...['Basic', 'Digest', 'Negotiate', 'NTLM'].map((scheme): [string, Authorize, Headers] => [
+      `${scheme} authentication`,
+      header('authorization'),
+      { authorization: `${scheme} x` },
+    ]),
+  ])('with %s', (_, authorize, added) => {
+    it('is refused', async () => {
+      expect(await upgrade({ authorize }, added)).toBe(
+        '403 allowedOrigins does not include https://b.example',
+      )
+    })
+
+    it('opens if that origin is listed', async () => {
+      expect(await upgrade({ authorize, allowedOrigins: ['https://b.example'] }, added)).toBe('open')
+    })
+
+    it("leaves the bridge's own page alone", async () => {
+      expect(await upgrade({ authorize }, { ...added, origin: 'https://a.example' })).toBe('open')
+    })
+  })
+
+  it.each<[string, Authorize, Headers?]>([
+    ['in the query', query],
+    ['in a subprotocol', header('sec-websocket-protocol')],
+    ['in a bearer header', header('authorization'), { authorization: 'Bearer x' }],
+    ['whose absence throws', ({ url }) => (new URL(url).searchParams.get('token') as string).trim()],
+    ['whose absence gets a response', (request) => query(request) || new Response(null, { status: 401 })],
+  ])('opens with a token %s', async (_, authorize, added) => {
+    expect(await upgrade({ authorize }, added)).toBe('open')
+  })
+})
