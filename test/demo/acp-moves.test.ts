@@ -46,16 +46,18 @@ describeInBrowser('a session that has moved', () => {
       let socket: WebSocketRoute
       const send = (message: object) => socket.send(JSON.stringify({ jsonrpc: '2.0', ...message }))
       await page.routeWebSocket(/\/acp/, (route) => {
-        socket = route
         route.onMessage((text) => {
+          const respond = (message: object) => route.send(JSON.stringify({ jsonrpc: '2.0', ...message }))
           const { id, method } = JSON.parse(`${text}`)
           if (method === undefined) bridge.responses += 1
           else if (method === 'initialize') {
-            send({ id, result: { protocolVersion: version, info: { name: 'mock', version: '1' } } })
-          } else if (method === 'session/new') send({ id, result: { sessionId: `s${++bridge.sessions}` } })
-          else if (method === (version === 1 ? 'session/load' : 'session/resume')) {
+            respond({ id, result: { protocolVersion: version, info: { name: 'mock', version: '1' } } })
+          } else if (method === 'session/new') {
+            socket ??= route
+            respond({ id, result: { sessionId: `s${++bridge.sessions}` } })
+          } else if (method === (version === 1 ? 'session/load' : 'session/resume')) {
             bridge.loads += 1
-            send(bridge.isInUse ? { id, error: IN_USE } : { id, result: {} })
+            respond(bridge.isInUse ? { id, error: IN_USE } : { id, result: {} })
           }
         })
       })
@@ -84,7 +86,7 @@ describeInBrowser('a session that has moved', () => {
         await roundTrip()
         expect({ buttons: await button.count(), loads: bridge.loads }).toEqual(expected)
       }
-      return { bridge, button, resync, expectState }
+      return { page, bridge, button, send, resync, roundTrip, expectState }
     }
 
     it('is loaded only when the user asks, also after a refusal', async () => {
@@ -105,6 +107,23 @@ describeInBrowser('a session that has moved', () => {
       await expectState({ loads: 2, buttons: 0 })
       await resync({ sessionId: 's1', reason: 'history_available' })
       await expectState({ loads: 3, buttons: 0 })
+    })
+
+    it('shows no text between the gap and the next history', async () => {
+      const { page, send, roundTrip } = await openMoved()
+      async function shows(text: string) {
+        const update = {
+          sessionUpdate: 'agent_message_chunk',
+          messageId: 'm',
+          content: { type: 'text', text },
+        }
+        send({ method: 'session/update', params: { sessionId: 's1', update } })
+        await roundTrip()
+        return (await page.textContent('body'))?.includes(text)
+      }
+      expect(await shows('after a hole')).toBe(false)
+      send({ method: '_resumable_bus/history', params: { sessionId: 's1' } })
+      expect(await shows('from the start')).toBe(true)
     })
 
     it('is loaded without asking once the client has reopened it', async () => {

@@ -23,7 +23,8 @@ lines.on('line', (line) => {
   const { id, method, params } = JSON.parse(line)
   if (method === 'initialize') say({ id, result: { protocolVersion: 1 } })
   if (method === 'session/new') say({ id, result: { sessionId: 'one' } })
-  if (method === 'session/load') say({ id, error: { code: -32601, message: 'Method not found' } })
+  if (/^session\/(load|resume|list)$/.test(method))
+    say({ id, error: { code: -32601, message: 'Method not found' } })
   if (method !== 'session/prompt') return
   const echo = { sessionUpdate: 'user_message_chunk', content: params.prompt[0] }
   say({ method: 'session/update', params: { sessionId: params.sessionId, update: echo } })

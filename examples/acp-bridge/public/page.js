@@ -5,7 +5,7 @@
  * `createAcpHttpStream` recovers by itself.
  */
 import { createAcpHttpStream } from '/dist/acp.js'
-import { connect } from './client.js'
+import { attach } from './client.js'
 import { createLog } from './log.js'
 import { createReceived } from './received.js'
 import { counted, number, seconds, write } from './text.js'
@@ -22,9 +22,8 @@ const fetchJson = async (path, init) => (await fetch(path, { ...init, headers })
 const log = createLog(elements.happened)
 const received = createReceived()
 const transcript = createTranscript(elements.turns, received.isInReplay)
-const view = Object.assign(transcript, { setWorking })
 
-let client
+let cwd
 let session
 let isWorking = false
 let isDisconnected = false
@@ -34,8 +33,9 @@ let disconnects = 0
 let lastReplay = 0
 
 async function start() {
-  const { name, cwd } = await fetchJson('agent')
-  write(elements.source, `Agent: ${name}`)
+  const agent = await fetchJson('agent')
+  cwd = agent.cwd
+  write(elements.source, `Agent: ${agent.name}`)
   const stream = createAcpHttpStream(new URL('acp', location.href), {
     // All tabs share `localStorage`, and with it the last session. With `sessionStorage`, each tab has its own.
     state: localStorage,
@@ -48,40 +48,39 @@ async function start() {
         write(elements['state-text'], `Retrying in ${seconds(delayMs)} (attempt ${attempt + 1}).`)
     },
   })
-  client = await connect(stream, { cwd, onHandled })
-  write(elements.source, `ACP version ${client.version}. Agent: ${name}`)
+  session = attach(stream, transcript, {
+    cwd,
+    sessionId: stream.sessions.at(-1),
+    onChange,
+    onHandled,
+    onInitialized: ({ protocolVersion }) =>
+      write(elements.source, `ACP version ${protocolVersion}. Agent: ${agent.name}`),
+  })
+}
 
-  const lastId = stream.sessions.at(-1)
-  if (lastId !== undefined) session = await client.loadSession(lastId, view)
-  if (session === undefined) {
-    session = await client.createSession(view)
-    if (lastId !== undefined)
-      view.addError('This is a new conversation.', 'The agent no longer has the last one.')
-  }
+function onChange({ status, turn, error }) {
+  const wasWorking = isWorking
+  isWorking = turn.state === 'running'
   showState()
-  await client.ended
+  if (status === 'closed') void end(error)
+  // Without a network, the check is skipped.
+  else if (wasWorking && turn.stopReason) checkTurn(turn.stopReason).catch(() => {})
 }
 
 async function end(error) {
-  view.cancelPermissions()
   const agent = await fetchJson('agent').catch(() => ({ failure: 'The server is not responding.' }))
   failure = agent.failure ?? error.message
   showState()
   log.add({ kind: 'error', title: 'The connection has ended', text: failure })
-  view.addError('The connection has ended.', failure, { name: 'Start again', act: () => location.reload() })
-}
-
-function setWorking(value, stopReason) {
-  const hasEnded = isWorking && !value
-  isWorking = value
-  showState()
-  // Without a network, the check is skipped.
-  if (hasEnded && stopReason) checkTurn(stopReason).catch(() => {})
+  transcript.addError('The connection has ended.', failure, {
+    name: 'Start again',
+    act: () => location.reload(),
+  })
 }
 
 /** Compares what the page shows with what the server has recorded of the agent. */
 async function checkTurn(stopReason) {
-  const { text } = await fetchJson(`record?${new URLSearchParams({ session: session.id })}`)
+  const { text } = await fetchJson(`record?${new URLSearchParams({ session: session.state.sessionId })}`)
   if (isWorking) return
   const isComplete = text === transcript.text
   const state = stopReason === 'end_turn' ? 'Complete' : `Stopped (${stopReason.replaceAll('_', ' ')})`
@@ -146,7 +145,8 @@ function showCaughtUp() {
 
 function currentState() {
   if (failure !== undefined) return ['evicted', 'No agent', failure]
-  if (session === undefined) return ['connecting', 'Starting', 'Opening the conversation.']
+  if (session === undefined || session.state.status === 'loading')
+    return ['connecting', 'Starting', 'Opening the conversation.']
   if (isDisconnected)
     return ['lost', 'Disconnected', 'The agent keeps running, and the bridge retains its output.']
   if (received.isInReplay()) return ['replaying', 'Replaying', 'Missed messages come first, each once.']
@@ -158,7 +158,7 @@ function showState() {
   elements.state.dataset.state = state
   write(elements['state-name'], name)
   write(elements['state-text'], text)
-  const isUsable = session !== undefined && failure === undefined
+  const isUsable = session?.state.status === 'live' && failure === undefined
   elements.disconnect.disabled = !isUsable || isDisconnected
   elements.stop.disabled = !isUsable || !isWorking
   elements.send.disabled = !isUsable || isWorking
@@ -166,15 +166,22 @@ function showState() {
 }
 
 elements.disconnect.addEventListener('click', disconnect)
-elements.stop.addEventListener('click', () => session.cancel())
+elements.stop.addEventListener('click', () => session.stop())
 // The new session becomes the last one, which the reloaded page opens.
-elements.new.addEventListener('click', () => client.createSession(view).then(() => location.reload(), end))
+elements.new.addEventListener('click', () =>
+  session.agent.request('session/new', { cwd, mcpServers: [] }).then(() => location.reload(), end),
+)
 elements.ask.addEventListener('submit', (event) => {
   event.preventDefault()
   const text = elements.prompt.value.trim()
   if (text === '' || elements.send.disabled) return
   elements.prompt.value = ''
-  session.prompt(text)
+  session.prompt(text).catch(({ message }) => {
+    elements.prompt.value ||= text
+    // Otherwise, the state shows the cause.
+    if (session.state.status === 'live' && !session.state.turn.error)
+      transcript.addError('The prompt failed.', message)
+  })
 })
 elements.prompt.addEventListener('keydown', (event) => {
   if (event.key !== 'Enter' || event.shiftKey || event.isComposing) return

@@ -1,10 +1,10 @@
 /**
- * Ten sessions of one agent over one WebSocket.
+ * Ten sessions of one agent, each over a WebSocket.
  *
  * Their IDs are in the page's URL. So after a reload, and in a second tab with that URL, the page loads the same sessions.
  */
 import { createAcpWebSocketStream } from '/dist/acp.js'
-import { connect } from './client.js'
+import { attach } from './client.js'
 import { createTranscript } from './transcript.js'
 
 const COUNT = 10
@@ -12,37 +12,55 @@ const COUNT = 10
 const elements = Object.fromEntries(
   [...document.querySelectorAll('[id]')].map((element) => [element.id, element]),
 )
+const ids = location.hash.slice(1).split(',').map(decodeURIComponent)
+const panes = []
+let version
 
-async function start() {
-  const { cwd } = await (await fetch('agent')).json()
-  const client = await connect(createAcpWebSocketStream(new URL('acp', location.href)), { cwd })
-  const ids = location.hash.slice(1).split(',').map(decodeURIComponent)
-  const open = async (id, view) => (id && (await client.loadSession(id, view))) || client.createSession(view)
-  const sessions = await Promise.all(Array.from({ length: COUNT }, (_, n) => open(ids[n], createView(n + 1))))
-  history.replaceState(null, '', `#${sessions.map(({ id }) => encodeURIComponent(id)).join(',')}`)
-
-  elements.second.href = location.href
-  elements.send.disabled = false
-  elements.state.textContent = `Connected, ACP version ${client.version}`
-  elements.ask.addEventListener('submit', (event) => {
-    event.preventDefault()
-    for (const session of sessions) session.prompt(elements.prompt.value)
-  })
-  await client.ended
-}
-
-function createView(number) {
+function addPane(cwd, sessionId) {
   const article = elements.session.content.cloneNode(true).firstElementChild
-  article.querySelector('h2').textContent = `Session ${number}`
+  article.querySelector('h2').textContent = `Session ${panes.length + 1}`
   elements.sessions.append(article)
-  return Object.assign(createTranscript(article.querySelector('.turns')), {
-    setWorking(isWorking) {
-      article.dataset.state = isWorking ? 'working' : 'ready'
+  const transcript = createTranscript(article.querySelector('.turns'))
+  const session = attach(createAcpWebSocketStream(new URL('acp', location.href)), transcript, {
+    cwd,
+    sessionId,
+    onInitialized({ protocolVersion }) {
+      version = protocolVersion
+    },
+    onChange({ turn }) {
+      article.dataset.state = turn.state === 'running' ? 'working' : 'ready'
+      showState()
     },
   })
+  panes.push({ session, transcript })
 }
 
-start().catch(({ message }) => {
-  elements.send.disabled = true
-  elements.state.textContent = message
+function showState() {
+  const states = panes.map(({ session }) => session.state)
+  const closed = states.find(({ status }) => status === 'closed')
+  const isLoading = states.some(({ status }) => status === 'loading')
+  elements.send.disabled = isLoading || closed !== undefined
+  if (closed) elements.state.textContent = closed.error.message
+  else if (states.some(({ isReconnecting }) => isReconnecting)) elements.state.textContent = 'Reconnecting'
+  else if (!isLoading) elements.state.textContent = `Connected, ACP version ${version}`
+  if (elements.send.disabled) return
+  const hash = `#${states.map(({ sessionId = '' }) => encodeURIComponent(sessionId)).join(',')}`
+  if (hash !== location.hash) history.replaceState(null, '', hash)
+  elements.second.href = location.href
+}
+
+elements.ask.addEventListener('submit', (event) => {
+  event.preventDefault()
+  for (const { session, transcript } of panes) {
+    session
+      .prompt(elements.prompt.value)
+      .catch(({ message }) => transcript.addError('The prompt failed.', message))
+  }
 })
+
+try {
+  const { cwd } = await (await fetch('agent')).json()
+  for (let index = 0; index < COUNT; index++) addPane(cwd, ids[index])
+} catch ({ message }) {
+  elements.state.textContent = message
+}

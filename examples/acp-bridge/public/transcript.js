@@ -20,10 +20,12 @@ export function createTranscript(root, isReplayed = () => false) {
   const items = new Map()
   /** The last item, if it is a message. A version 1 chunk without an ID continues it. */
   let lastMessage
-  /** For each pending permission request: its card, and the function that cancels it. */
-  const permissions = new Map()
+  /** The cards of the pending permission requests. */
+  const permissions = new Set()
   let isFollowing = true
-  let isLoading = false
+  /** Runs while a history arrives. */
+  let revealTimer
+  let notice
 
   // Only scrolling up stops it: the end may have moved away since the last frame.
   let lastTop = 0
@@ -45,7 +47,7 @@ export function createTranscript(root, isReplayed = () => false) {
 
   /** Pending permission requests stay at the end. */
   const insert = (node) => {
-    root.insertBefore(node, permissions.keys().next().value ?? null)
+    root.insertBefore(node, permissions.values().next().value ?? null)
     follow()
   }
 
@@ -58,7 +60,7 @@ export function createTranscript(root, isReplayed = () => false) {
   const itemOf = (key, create) => {
     if (!items.has(key)) {
       items.set(key, create())
-      items.get(key).root.hidden = isLoading
+      items.get(key).root.hidden = revealTimer !== undefined
     }
     return items.get(key)
   }
@@ -119,14 +121,22 @@ export function createTranscript(root, isReplayed = () => false) {
 
   return {
     /** Shows a history in batches while it arrives, or the browser would lay it out again every few messages. */
-    whileLoading(response) {
-      const timer = setInterval(reveal, HISTORY_BATCH_MS)
-      isLoading = true
-      return response.finally(() => {
-        isLoading = false
-        clearInterval(timer)
+    showLoading(isLoading) {
+      if (isLoading) revealTimer ??= setInterval(reveal, HISTORY_BATCH_MS)
+      else if (revealTimer !== undefined) {
+        clearInterval(revealTimer)
+        revealTimer = undefined
         reveal()
-      })
+      }
+    },
+
+    /** Replaces the last notice, and takes the arguments of `addError`. Without them, removes it. */
+    showNotice(title, text, action) {
+      const next = title === undefined ? undefined : createError(title, text, action)
+      if (next?.textContent === notice?.textContent) return
+      notice?.remove()
+      notice = next
+      if (notice) insert(notice)
     },
 
     /** The text of the agent's messages. */
@@ -135,11 +145,11 @@ export function createTranscript(root, isReplayed = () => false) {
       return responses.map(({ text }) => text).join('')
     },
 
-    /** Keeps pending permission requests, which the client delivers only once. */
+    /** Keeps the notice, and pending permission requests, which the client delivers only once. */
     clear() {
       items.clear()
       lastMessage = undefined
-      root.replaceChildren(...permissions.keys())
+      root.replaceChildren(...(notice ? [notice] : []), ...permissions)
     },
 
     update(update) {
@@ -154,7 +164,7 @@ export function createTranscript(root, isReplayed = () => false) {
       follow()
     },
 
-    /** Resolves with the user's choice. `signal` aborts if the agent cancels the request, or another tab responds to it. */
+    /** Resolves with the user's choice. `signal` aborts at Stop, or if another tab responds. */
     askPermission(title, options, signal) {
       const card = createCard('permission')
       if (isReplayed()) card.root.classList.add('replayed')
@@ -172,19 +182,14 @@ export function createTranscript(root, isReplayed = () => false) {
           card.setStatus(status)
           resolve({ outcome })
         }
-        const cancel = () => settle({ outcome: 'cancelled' }, 'no longer needed')
-        permissions.set(card.root, cancel)
-        signal.addEventListener('abort', cancel)
+        permissions.add(card.root)
+        signal.addEventListener('abort', () => settle({ outcome: 'cancelled' }, 'no longer needed'))
         for (const { optionId, name } of options) {
           choices.append(
             createButton(name, () => settle({ outcome: 'selected', optionId }, `you chose: ${name}`)),
           )
         }
       })
-    },
-
-    cancelPermissions() {
-      for (const cancel of permissions.values()) cancel()
     },
 
     /** A label within the last message, or between two items. */
@@ -205,14 +210,18 @@ export function createTranscript(root, isReplayed = () => false) {
 
     /** @param {{ name: string, act: () => void }} [action] What the user can do about it. */
     addError(title, text, action) {
-      const mark = element('div', 'mark error')
-      const body = element('div', 'mark-text')
-      body.append(element('b', '', title), ' ', element('span', '', printable(text)))
-      mark.append(body)
-      if (action) mark.append(createButton(action.name, action.act))
-      return add({ root: mark }).root
+      add({ root: createError(title, text, action) })
     },
   }
+}
+
+function createError(title, text, action) {
+  const mark = element('div', 'mark error')
+  const body = element('div', 'mark-text')
+  body.append(element('b', '', title), ' ', element('span', '', printable(text)))
+  mark.append(body)
+  if (action) mark.append(createButton(action.name, action.act))
+  return mark
 }
 
 function createCard(kind) {
