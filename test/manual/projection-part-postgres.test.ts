@@ -21,7 +21,7 @@ describeWithDatabases('a part of a projection', (databases) => {
   test("has only its job's events, each once, also in a new epoch", async () => {
     const url = await databases.create()
     const { bus } = await node(url)
-    const projection = createProjection(bus, counts)
+    const projection = createProjection(bus, { ...counts, load: () => null })
     const { serveJob } = importPrinted<{ serveJob(...args: unknown[]): Promise<void> }>(
       'guides/snapshots.md',
       'projection-part.ts',
