@@ -14,7 +14,7 @@ const projections = new Map<string, Projection<number>>()
 const rooms = new BusRegistry({
   async create(key) {
     const bus = await createRedisBus({ client, key })
-    projections.set(key, createProjection(bus, digest))
+    projections.set(key, createProjection(bus, { ...digest, load: () => null }))
     return bus
   },
 })
