@@ -115,3 +115,21 @@ export function isApproval({ params }: Message, { result }: Message): boolean {
   const options = optionId === undefined ? [] : listOf(fieldsOf(params).options)
   return options.some((option) => option.optionId === optionId && /^allow/.test(`${option.kind}`))
 }
+
+/** The ID of the tool call that a permission request of either version is about. Undefined for any other request. */
+export function requestedToolCallId({ method, params }: Message): string | undefined {
+  if (method !== 'session/request_permission') return undefined
+  const subject = fieldsOf(fieldsOf(params).subject ?? params)
+  const { toolCallId } = fieldsOf(subject.toolCall ?? subject)
+  return typeof toolCallId === 'string' ? toolCallId : undefined
+}
+
+/** Whether a permission request belongs to work in the `background` of a `state_update`, which a cancel spares. */
+export function isOfBackground(request: Message, background: readonly Fields[]): boolean {
+  const toolCallId = requestedToolCallId(request)
+  return background.some((work) =>
+    work.type === 'subagent'
+      ? work.sessionId === sessionOf(request)
+      : toolCallId !== undefined && work.toolCallId === toolCallId,
+  )
+}

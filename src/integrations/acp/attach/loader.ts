@@ -43,7 +43,11 @@ export class SessionLoader {
   async load(sessionId: string): Promise<Fields | undefined> {
     const { rpc, stream, cwd, version } = this.#options
     const { method, params: replay } = (await version).historyRequest
-    const folder = await this.#folderOf(sessionId)
+    let listError: unknown
+    // A live session can be joined without the list.
+    const folder = await this.#folderOf(sessionId).catch((error): undefined => {
+      listError = error
+    })
     const params = { ...(await this.#paramsFor(folder ?? cwd)), ...replay, sessionId }
     const wasOpen = stream.sessions.includes(sessionId)
     try {
@@ -59,8 +63,8 @@ export class SessionLoader {
       // The stream knows whether the agent stores sessions, but tracks only those that it has opened.
       const isGone =
         folder && wasOpen ? !stream.sessions.includes(sessionId) : isSessionGone(error, method, false)
-      if (isGone) return undefined
-      throw error
+      if (isGone && !listError) return undefined
+      throw listError ?? error
     }
   }
 

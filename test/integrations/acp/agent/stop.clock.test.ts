@@ -63,6 +63,8 @@ describe.each(setupsOf(1))('in version 1 over $transport, Stop', (setup) => {
     await stop()
     page.select('no')
     await flush()
+    agent.finish('cancelled')
+    await flush()
     agent.send({ id, method: PERMISSION, params: { sessionId: SESSION } })
     await passSeconds(5)
     expect([outcomesOf(id), page.pendingRequests.length]).toEqual([['selected'], 1])

@@ -31,6 +31,8 @@ class Run {
   /** The tool calls that a user has approved in a dialog that was not stopped. */
   readonly #approved = new Set<string>()
   readonly #stoppedDialogs = new WeakSet<object>()
+  /** The cancels that ended a turn. A later one spares a request that has outlived its turn, as that of a background job. */
+  readonly #stops = new Set<Message>()
   /** Each text that any view has shown. */
   readonly #shown: string[][] = []
   #serial = 0
@@ -38,6 +40,11 @@ class Run {
   constructor(setup: Setup) {
     this.#setup = setup
     this.site = new Deployment(setup, { ringSize: RING_SIZE })
+    const { agent } = this.site
+    agent.intercept = (message) => {
+      if (message.method === 'session/cancel' && agent.isWorking) this.#stops.add(message)
+      return false
+    }
   }
 
   async check(plan: readonly Step[]): Promise<void> {
@@ -150,7 +157,7 @@ class Run {
       expect(this.#approved, 'only a dialog that was not stopped approves').toContain(toolCallId)
       const before = agent.received.slice(at, agent.received.indexOf(responses[0]))
       expect(
-        before.filter(({ method }) => method === 'session/cancel'),
+        before.filter((message) => this.#stops.has(message)),
         'no approval follows a stop',
       ).toEqual([])
     }

@@ -247,6 +247,29 @@ describe.each(SETUPS)('in version $version over $transport', (setup) => {
       })
     })
 
+    test('says so after an outage in which the history became incomplete', async () => {
+      const graces = { sessionGraceMs: 1000, connectionGraceMs: 1000 }
+      const { agent, tab } = await inTurn(setup, { ...graces, limits: { maxTranscriptBytes: 2000 } })
+      tab.network.goOffline()
+      for (let n = 0; n < 10; n++)
+        agent.update({ sessionUpdate: 'tool_call_update', toolCallId: `${n}`, title: 'x'.repeat(500) })
+      await passSeconds(5)
+      tab.network.goOnline()
+      await passSeconds(2)
+      expect(tab.state).toMatchObject({ status: 'live', isIncomplete: true })
+    })
+
+    test('a list that fails keeps nobody from a live conversation, and does not make a stored one gone', async () => {
+      const { site, agent, attach, fail, tab: first } = await afterTurn(setup)
+      agent.intercept = (message) => message.method === 'session/list' && fail(message)
+      const second = await attach({ sessionId: SESSION })
+      expect([second.state.status, second.text]).toEqual(['live', '[go]one '])
+      for (const tab of [first, second]) tab.unload()
+      await site.restart()
+      const late = await attach({ sessionId: SESSION })
+      expect(late.state).toMatchObject({ status: 'failed', error: { code: -32603 } })
+    })
+
     test('a conversation that has moved is taken back only by open', async () => {
       const agents = new StoringAgents(setup.version)
       const { site, tab } = await attached(setup, { connectAgent: agents.connect })
@@ -277,6 +300,17 @@ describe.each(setupsOf(1))('in version 1 over $transport', (setup) => {
     expect(agent.calls('session/prompt')).toHaveLength(1)
   })
 
+  test('a stop closes the dialog of a request that has crossed it', async () => {
+    const { agent, tab } = await inTurn(setup)
+    agent.intercept = ({ method }) => method === 'session/cancel'
+    tab.session.stop()
+    await flush()
+    const id = agent.requestPermission()
+    await passSeconds(3)
+    expect(tab.dialogs.map(({ signal }) => signal.aborted)).toEqual([true])
+    expect(agent.responsesTo(id)).toMatchObject([{ result: { outcome: { outcome: 'cancelled' } } }])
+  })
+
   test('a prompt whose response was lost rejects if only an earlier, equal one is in the history', async () => {
     const { site, agent, tab } = await afterTurn(setup)
     agent.intercept = ({ method }) => method === 'session/prompt'
@@ -299,6 +333,31 @@ describe.each(setupsOf(2))('in version 2 over $transport', (setup) => {
     agent.setState('running')
     await flush()
     expect(outcome.result).toBe('max_tokens')
+  })
+
+  test.each([
+    ['a job', SESSION, { type: 'tool_call', toolCallId: 'job' }],
+    ['a subagent', 'child', { type: 'subagent', sessionId: 'child' }],
+  ])('a stop spares the dialog of %s in the background', async (_name, sessionId, work) => {
+    const { agent, tab } = await inTurn(setup)
+    agent.intercept = ({ method }) => method === 'session/cancel'
+    if (sessionId !== SESSION) agent.update({ sessionUpdate: 'subagent_update', sessionId })
+    agent.setState('running', { background: [work] })
+    const ask = (sessionId: string, toolCallId: string) =>
+      agent.request('session/request_permission', {
+        sessionId,
+        title: 'Run it?',
+        subject: { type: 'tool_call', toolCall: { toolCallId } },
+        options: [{ optionId: 'yes', name: 'Yes', kind: 'allow_once' }],
+      })
+    const ids = [ask(sessionId, 'job'), ask(SESSION, 'foreground')]
+    await flush()
+    tab.session.stop()
+    await passSeconds(3)
+    for (const dialog of tab.dialogs) dialog.approve()
+    await flush()
+    const outcomes = ids.flatMap((id) => agent.responsesTo(id).map(({ result }) => result.outcome.outcome))
+    expect(outcomes).toEqual(['selected', 'cancelled'])
   })
 
   test('a turn that fails rejects its prompt', async () => {
