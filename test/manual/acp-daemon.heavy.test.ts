@@ -51,11 +51,9 @@ describe("the README's bridge", () => {
       const first = attach(token, sdk.client().onRequest('session/request_permission', ignore))
       const turn = first.prompt('2')
       await until(() => ignore.mock.calls.length > 0)
-      const approving = sdk
-        .client()
-        .onRequest('session/request_permission', () => ({
-          outcome: { outcome: 'selected', optionId: 'yes' },
-        }))
+      const approving = sdk.client().onRequest('session/request_permission', () => ({
+        outcome: { outcome: 'selected', optionId: 'yes' },
+      }))
       await attach(token, approving, await first.ready).ready
       expect(await turn).toMatchObject({ stopReason: 'end_turn' })
     },
