@@ -30,11 +30,6 @@ export class FreezeWatch {
     this.probe()
   }
 
-  /** Whether this work was canceled, and is still running. */
-  isCanceled(key: string): boolean {
-    return this.#cancelled.get(key)?.isRunning() === true
-  }
-
   /** Expects any message from the agent, as if work had been canceled. */
   probe(): void {
     if (!this.#stopTimer) this.#startTimer()

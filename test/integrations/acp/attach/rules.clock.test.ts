@@ -259,6 +259,36 @@ describe.each(SETUPS)('in version $version over $transport', (setup) => {
       expect(tab.state).toMatchObject({ status: 'live', isIncomplete: true })
     })
 
+    test('a history is complete again if its turn has ended in an outage that followed the truncation', async () => {
+      const graces = { sessionGraceMs: 1000, connectionGraceMs: 1000 }
+      const {
+        site,
+        agent,
+        tab: first,
+      } = await inTurn(setup, { ...graces, limits: { maxTranscriptBytes: 2000 } })
+      for (let n = 0; n < 10; n++)
+        agent.update({ sessionUpdate: 'tool_call_update', toolCallId: `${n}`, title: 'x'.repeat(500) })
+      await flush()
+      first.unload()
+      let isCut = false
+      const tab: Tab = new Tab(site, setup, {
+        sessionId: SESSION,
+        onChange({ isIncomplete }) {
+          if (!isIncomplete || isCut) return
+          isCut = true
+          tab.network.goOffline()
+        },
+      })
+      onTestFinished(() => tab.unload())
+      await passWithTurns(100)
+      agent.finish()
+      await passSeconds(5)
+      tab.network.goOnline()
+      await passSeconds(2)
+      expect([isCut, tab.text]).toEqual([true, '[go]one '])
+      expect(tab.state).toMatchObject({ status: 'live', isIncomplete: false })
+    })
+
     test('a list that fails keeps nobody from a live conversation, and does not make a stored one gone', async () => {
       const { site, agent, attach, fail, tab: first } = await afterTurn(setup)
       agent.intercept = (message) => message.method === 'session/list' && fail(message)
@@ -358,6 +388,20 @@ describe.each(setupsOf(2))('in version 2 over $transport', (setup) => {
     await flush()
     const outcomes = ids.flatMap((id) => agent.responsesTo(id).map(({ result }) => result.outcome.outcome))
     expect(outcomes).toEqual(['selected', 'cancelled'])
+  })
+
+  test('a stop spares the request of a prompt that follows it at once', async () => {
+    const { agent, tab } = await inTurn(setup)
+    agent.intercept = ({ method }) => method === 'session/cancel'
+    tab.session.stop()
+    tab.prompt('instead')
+    await flush()
+    expect(agent.calls('session/prompt')).toHaveLength(2)
+    const id = agent.requestPermission()
+    await passSeconds(3)
+    tab.dialogs[0]?.approve()
+    await flush()
+    expect(agent.responsesTo(id)).toMatchObject([{ result: { outcome: { optionId: 'yes' } } }])
   })
 
   test('a turn that fails rejects its prompt', async () => {
