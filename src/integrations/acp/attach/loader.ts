@@ -46,7 +46,6 @@ export class SessionLoader {
     let listError: unknown
     // A live session can be joined without the list.
     const folder = await this.#folderOf(sessionId).catch((error): undefined => {
-      if (isLost(error)) throw error
       listError = error
     })
     const params = { ...(await this.#paramsFor(folder ?? cwd)), ...replay, sessionId }
@@ -115,10 +114,6 @@ export class SessionLoader {
 
 function keyOf(sessionId: string): string {
   return `cwd ${sessionId}`
-}
-
-export function isLost(error: unknown): boolean {
-  return fieldsOf(fieldsOf(error).data).code === 'connection_lost'
 }
 
 function isUnknownMethod(error: unknown): boolean {

@@ -259,36 +259,6 @@ describe.each(SETUPS)('in version $version over $transport', (setup) => {
       expect(tab.state).toMatchObject({ status: 'live', isIncomplete: true })
     })
 
-    test('a history is complete again if its turn has ended in an outage that followed the truncation', async () => {
-      const graces = { sessionGraceMs: 1000, connectionGraceMs: 1000 }
-      const {
-        site,
-        agent,
-        tab: first,
-      } = await inTurn(setup, { ...graces, limits: { maxTranscriptBytes: 2000 } })
-      for (let n = 0; n < 10; n++)
-        agent.update({ sessionUpdate: 'tool_call_update', toolCallId: `${n}`, title: 'x'.repeat(500) })
-      await flush()
-      first.unload()
-      let isCut = false
-      const tab: Tab = new Tab(site, setup, {
-        sessionId: SESSION,
-        onChange({ isIncomplete }) {
-          if (!isIncomplete || isCut) return
-          isCut = true
-          tab.network.goOffline()
-        },
-      })
-      onTestFinished(() => tab.unload())
-      await passWithTurns(100)
-      agent.finish()
-      await passSeconds(5)
-      tab.network.goOnline()
-      await passSeconds(2)
-      expect([isCut, tab.text]).toEqual([true, '[go]one '])
-      expect(tab.state).toMatchObject({ status: 'live', isIncomplete: false })
-    })
-
     test('a list that fails keeps nobody from a live conversation, and does not make a stored one gone', async () => {
       const { site, agent, attach, fail, tab: first } = await afterTurn(setup)
       agent.intercept = (message) => message.method === 'session/list' && fail(message)
