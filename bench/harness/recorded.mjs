@@ -1,43 +1,40 @@
-/** Completes a partial run with the figures in results.md, which is their only copy. */
+/** Reads figures and their machines back from results.md, which is their only copy. */
 import { readFileSync } from 'node:fs'
-import { benchmarkFiles, loadVariants } from './benchmark.mjs'
-import { FULL_RESULTS, PAGE } from './results.mjs'
+import { loadVariants } from './benchmark.mjs'
+import { UNKNOWN_MACHINE } from './report.mjs'
+import { FULL_RESULTS } from './results.mjs'
 import { fail } from './tools.mjs'
 
-/** @param {{ machine: string, rows: object[] }} run */
-export async function withRecorded({ machine, rows: measured }) {
-  const recorded = readSections()
+/** @type {(files: string[]) => Promise<object[]>} */
+export async function recordedRows(files) {
+  const tables = readTables()
   const rows = []
-  for (const file of benchmarkFiles()) {
-    const own = measured.filter((row) => row.file === file)
+  for (const file of files) {
     for (const { section, rows: declared } of await loadVariants(file)) {
+      const { machine, lines = [] } = tables.find((own) => own.file === file && own.section === section) ?? {}
       for (const row of declared) {
-        // Titles repeat within a section, so a measured row uses up its line too.
-        const cells = takeLine(recorded.get(section) ?? [], row.title)
-        if (own.length > 0) continue
+        // Titles repeat within a table, so each row uses up its line.
+        const cells = takeLine(lines, row.title)
         if (!cells) fail(`"${row.title}" has no recorded figure. Add --only ${file}`)
-        rows.push({ file, section, ...rowOf(row, cells) })
+        rows.push({ file, section, machine, ...rowOf(row, cells) })
       }
     }
-    rows.push(...own)
   }
-  const earlier =
-    rows.length > measured.length ? readFileSync(PAGE, 'utf8').match(/(?<=^- )Node\.js .*/gm) : []
-  return { machines: [...new Set([...earlier, machine])], rows }
+  return rows
 }
 
-/** The cells of each table row, by section. */
-function readSections() {
-  const sections = readFileSync(FULL_RESULTS, 'utf8').split(/^## /m).slice(1)
-  return new Map(
-    sections.map((text) => {
-      const [name, ...lines] = text.split('\n')
-      return [
-        name,
-        lines.filter((line) => line.startsWith('| ')).map((line) => line.slice(2, -2).split(' | ')),
-      ]
-    }),
-  )
+/** A file has one table in each section that it has rows in. */
+function readTables() {
+  const tables = []
+  let section
+  for (const line of readFileSync(FULL_RESULTS, 'utf8').split(/\r?\n/)) {
+    const [, file, machine] = line.match(/^From `(.+?)`, on (.+):$/) ?? []
+    if (file)
+      tables.push({ file, section, machine: machine === UNKNOWN_MACHINE ? undefined : machine, lines: [] })
+    else if (line.startsWith('## ')) section = line.slice(3)
+    else if (line.startsWith('| ')) tables.at(-1).lines.push(line.slice(2, -2).split(' | '))
+  }
+  return tables
 }
 
 function takeLine(lines, title) {

@@ -42,6 +42,8 @@ const PEERS = [
 const LEAD_PERCENT = 5
 const NOISE_PERCENT = 20
 
+export const UNKNOWN_MACHINE = 'a machine that was not recorded'
+
 const SINGULAR = { timers: 'timer', bytes: 'byte' }
 
 const RATIOS = `Parentheses give our result divided by the other. Lower is better, except for events/s.
@@ -65,6 +67,7 @@ const SECTION_NOTES = {
   'Many responses': `${MANY_RESPONSES}\nA page load is one call of \`replay\` in an idle process, without HTTP. For resumable-stream, it includes reading the chat's stream ID from Redis.`,
   'Event bus':
     'Of the other libraries, only RxJS keeps a history, in a `ReplaySubject`. The rest cannot replay, so they do less work.',
+  ACP: 'A usual session has 10 turns with 20 KB of output each.',
   Router: 'The emitters in this section keep no history and cannot replay, so they do less work.',
 }
 
@@ -81,10 +84,9 @@ const PEERS_AHEAD = `Another library or server beats the Result column by more t
 
 const METHOD = `Each contender runs in its own process. After a warm-up, contenders are sampled in turn, and consumers check
 what they receive. Results are medians, and a time is elapsed time unless marked CPU. Network traffic uses loopback.
-A "bare" baseline is minimal code without limits or error handling. Most other libraries are pinned in \`bench/package.json\`.
-A usual ACP session has 10 turns with 20 KB of output each.
+A "bare" baseline is minimal code without limits or error handling. Most other libraries are pinned in \`bench/package.json\`.`
 
-Results below a microsecond can vary by 10% or more between runs.`
+const VARIATION = 'Results below a microsecond can vary by 10% or more between runs.'
 
 /** @returns {string} */
 export function describeMachine() {
@@ -95,38 +97,55 @@ export function describeMachine() {
 
 /** @param {{ command: string, machine: string, quick: boolean, rows: object[], failed: string[] }} run */
 export function toMarkdown({ command, machine, quick, rows, failed }) {
-  const blocks = ['# Benchmarks', `Generated from one run of \`${command}\` on ${machine}.`, METHOD, RATIOS]
+  const blocks = [
+    '# Benchmarks',
+    `Generated from one run of \`${command}\` on ${machine}.`,
+    METHOD,
+    VARIATION,
+    RATIOS,
+  ]
   if (quick) blocks.push('**Smoke test: one sample, no warm-up. Do not quote these results.**')
   if (failed.length > 0) blocks.push(`**Incomplete run. Failed: ${failed.join(', ')}.**`)
-  return `${[...blocks, ...sections(rows)].join('\n\n')}\n`
+  return `${[...blocks, ...sections(rows, (own) => [table(own)])].join('\n\n')}\n`
 }
 
 /**
  * The documentation page.
- * @param {{ machines: string[], rows: object[], charts: object[] }} results
+ * @param {{ rows: object[], charts: object[] }} results
  */
-export function toPage({ machines, rows, charts }) {
+export function toPage({ rows, charts }) {
+  const headlines = rows.filter(({ isHeadline }) => isHeadline)
+  const leads = wherePeersLead(rows)
+  const machines = [...new Set([...headlines, ...leads].flatMap(({ machine }) => machine ?? []))]
   const blocks = [
     '# Benchmarks',
     RATIOS,
-    table(rows.filter(({ isHeadline }) => isHeadline)),
+    table(headlines, machines),
     ...charts.flatMap(({ title, file, section }) => [`![${title}](${file})`, CAPTIONS[section]]),
     '[All results](../../bench/results.md) also cover the core, memory, ACP, each backend and bundle sizes.',
     '## Where peers are ahead',
     PEERS_AHEAD,
-    table(wherePeersLead(rows)),
+    table(leads, machines),
     '## Method',
-    'Each row is from one run of `npm run bench -- --write`, so compare figures only within a row. The runs were on:',
-    machines.map((machine) => `- ${machine}`).join('\n'),
+    'Each row is from one run of `npm run bench -- --write`. Machines differ in speed, so compare figures only within a row.',
+    machines.map((machine, index) => `${index + 1}. ${machine}`).join('\n'),
     METHOD,
   ]
-  return `${blocks.join('\n\n')}\n`
+  return `${blocks.filter(Boolean).join('\n\n')}\n`
 }
 
-/** Every row, by section. */
+/** Every row, by section and file. `recorded.mjs` reads this back. */
 export function toFullResults(rows) {
-  const method = '[Benchmarks](../docs/internals/benchmarks.md) has the machine and the method.'
-  return `${['# All benchmark results', `${method}\n${RATIOS}`, ...sections(rows)].join('\n\n')}\n`
+  const method = `Each table is from one run of \`npm run bench -- --only <file>\`. Machines differ in speed, so compare figures only within a table.
+[Benchmarks](../docs/internals/benchmarks.md#method) has the method. ${VARIATION}`
+  return `${['# All benchmark results', `${method}\n${RATIOS}`, ...sections(rows, tablesByFile)].join('\n\n')}\n`
+}
+
+function tablesByFile(rows) {
+  return [...new Set(rows.map(({ file }) => file))].flatMap((file) => {
+    const own = rows.filter((row) => row.file === file)
+    return [`From \`${file}\`, on ${own[0].machine ?? UNKNOWN_MACHINE}:`, table(own)]
+  })
 }
 
 function wherePeersLead(rows) {
@@ -138,18 +157,26 @@ function wherePeersLead(rows) {
     .filter(({ baselines }) => baselines.length > 0)
 }
 
-function sections(rows) {
+function sections(rows, tablesOf) {
   return [...new Set([...SECTION_ORDER, ...rows.map((row) => row.section)])].flatMap((section) => {
     const own = rows.filter((row) => row.section === section)
-    return own.length > 0 ? [`## ${section}`, SECTION_NOTES[section], table(own)].filter(Boolean) : []
+    return own.length > 0 ? [`## ${section}`, SECTION_NOTES[section], ...tablesOf(own)].filter(Boolean) : []
   })
 }
 
-function table(rows) {
+/** With `machines`, a last column has the number of each row's machine in that list. */
+function table(rows, machines) {
   const headers = ['Measurement', 'Result']
   if (rows.some(({ baselines }) => baselines.length > 0)) headers.push('Compared with')
-  const line = (cells) => `| ${cells.slice(0, headers.length).join(' | ')} |`
-  return [line(headers), `|${'---|'.repeat(headers.length)}`, ...rows.map(cellsOf).map(line)].join('\n')
+  const body = rows.map((row) => cellsOf(row).slice(0, headers.length))
+  if (machines) {
+    headers.push('[Machine](#method)')
+    for (const [index, { machine }] of rows.entries()) {
+      body[index].push(machine ? machines.indexOf(machine) + 1 : 'Unknown')
+    }
+  }
+  const line = (cells) => `| ${cells.join(' | ')} |`
+  return [line(headers), `|${'---|'.repeat(headers.length)}`, ...body.map(line)].join('\n')
 }
 
 function cellsOf(row) {

@@ -2,7 +2,7 @@
 import { availableParallelism, loadavg } from 'node:os'
 import { parseArgs } from 'node:util'
 import { benchmarkFiles, loadVariants } from './benchmark.mjs'
-import { withRecorded } from './recorded.mjs'
+import { recordedRows } from './recorded.mjs'
 import { startRedis } from './redis-server.mjs'
 import { describeMachine, toMarkdown } from './report.mjs'
 import { writeResults } from './results.mjs'
@@ -35,6 +35,8 @@ const [load] = loadavg()
 if (load > availableParallelism() / 4)
   console.error(`Load average is ${load.toFixed(1)}: expect noisy results.`)
 setUp()
+// A missing figure fails the run before it has measured anything.
+const kept = flags.write ? await recordedRows(available.filter((file) => !files.includes(file))) : []
 
 const rows = []
 const failed = new Set()
@@ -57,7 +59,10 @@ const command = args.length > 0 ? `npm run bench -- ${args.join(' ')}` : 'npm ru
 const run = { command, machine: describeMachine(), quick: flags.quick, rows, failed: [...failed] }
 console.log(flags.json ? JSON.stringify(run, null, 2) : toMarkdown(run))
 if (failed.size > 0) process.exitCode = 1
-else if (flags.write) writeResults(await withRecorded(run))
+else if (flags.write) {
+  const all = [...kept, ...rows.map((row) => ({ ...row, machine: run.machine }))]
+  writeResults(available.flatMap((file) => all.filter((row) => row.file === file)))
+}
 
 async function measure({ file, variant, benchmark }) {
   const redis = benchmark.needsRedis ? await startRedis() : undefined
