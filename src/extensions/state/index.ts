@@ -1,4 +1,5 @@
 export type { Snapshot } from '../snapshot/snapshot.ts'
 export { createProjection, type Projection } from './projection.ts'
 export type { ProjectionOptions } from './projection-options.ts'
+export { rowReducer } from './row-reducer.ts'
 export { createStore, type StateStore, type StoreOptions, type StoreStatus } from './store.ts'

@@ -345,6 +345,28 @@ describe('listeners', () => {
     expect(reportError.mock.calls.slice(1)).toEqual([[failing.store.error]])
   })
 
+  test.each([
+    { status: 401, reads: 'in a listener', reports: 0 },
+    { status: 401, reads: 'as it renders', reports: 0 },
+    { status: 401, reads: 'only earlier', reports: 1 },
+    { status: 403, reads: 'in a listener', reports: 1 },
+  ])('a page that reads `error` $reads has $reports uncaught errors for a $status', async (scene) => {
+    const reportError = vi.fn()
+    vi.stubGlobal('reportError', reportError)
+    vi.stubGlobal('document', new EventTarget())
+    onTestFinished(() => void vi.unstubAllGlobals())
+    const { store, exchanges } = openStore()
+    const read = () => store.error
+    read()
+    if (scene.reads === 'in a listener') store.subscribe(read)
+    if (scene.reads === 'as it renders') store.subscribe(() => Promise.resolve().then(read))
+    await vi.advanceTimersByTimeAsync(0)
+    exchanges[0]!.refuse(scene.status)
+    await vi.advanceTimersByTimeAsync(1000)
+    expect(store.error).toMatchObject({ status: scene.status })
+    expect(reportError.mock.calls).toEqual(Array(scene.reports).fill([store.error]))
+  })
+
   test('that subscribe twice are called twice, and leave one by one', async () => {
     const { store, send } = openStore()
     const listener = vi.fn()
