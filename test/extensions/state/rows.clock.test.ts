@@ -31,7 +31,10 @@ describe('in a projection', () => {
   test('rows are copied once after each read, and not for each event', () => {
     const given = new Set<object>()
     const { projection, set } = project(
-      rowReducer((rows: Rows, event) => byType(given.add(rows) && rows, event)),
+      rowReducer((rows: Rows, event) => {
+        given.add(rows)
+        return byType(rows, event)
+      }),
     )
     for (const key of 'abc') set(key, 1)
     const first = projection.value
@@ -49,13 +52,6 @@ describe('in a projection', () => {
     set('a', 1)
     set('constructor', null)
     expect(projection.value).toBe(value)
-  })
-
-  test('returning the rows changes nothing, and does not walk through them', () => {
-    const ownKeys = vi.fn(Reflect.ownKeys)
-    const rows = new Proxy({ a: 1 }, { ownKeys })
-    expect(rowReducer((same: Rows) => same)(rows, anyEvent) === rows).toBe(true)
-    expect(ownKeys).not.toHaveBeenCalled()
   })
 
   test('`__proto__` is a key like any other', () => {
@@ -89,7 +85,7 @@ describe('in a projection', () => {
 
   test('a wrapper that passes on the properties of the reducer is still called', () => {
     const apply = vi.fn(Reflect.apply)
-    const { projection, set } = project(new Proxy(rowReducer(byType), { apply }))
+    const { projection, set } = project(new Proxy<Reduce>(rowReducer(byType), { apply }))
     set('a', 1)
     expect([projection.value, apply.mock.calls.length]).toEqual([{ a: 1 }, 1])
   })
@@ -138,6 +134,13 @@ describe('bad input', () => {
 })
 
 describe('a direct call', () => {
+  test('whose function returns the rows changes nothing, and does not walk through them', () => {
+    const ownKeys = vi.fn(Reflect.ownKeys)
+    const rows: Rows = new Proxy({ a: 1 }, { ownKeys })
+    expect(rowReducer((same: Rows) => same)(rows, anyEvent) === rows).toBe(true)
+    expect(ownKeys).not.toHaveBeenCalled()
+  })
+
   test('freezes nothing, since its rows may be reactive', () => {
     const rows = {}
     const row = { tags: ['new'] }

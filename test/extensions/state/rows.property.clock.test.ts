@@ -75,7 +75,7 @@ class Model {
 
   apply(data: readonly Edit[]): Edited {
     const event = { id: this.id + 1, v: 1, type: 'edited', data } as Edited
-    this.#states.push(spread(this.#states.at(-1)!, event))
+    this.#states.push(spread(this.#states.at(-1) as Rows, event))
     return event
   }
 
@@ -87,7 +87,7 @@ class Model {
   /** At the end, so that a later change to a held state shows. Entries also compare the order of the keys. */
   verify(): void {
     expect(this.#held.map(([rows]) => Object.entries(rows))).toEqual(
-      this.#held.map(([, id]) => Object.entries(this.#states[id]!)),
+      this.#held.map(([, id]) => Object.entries(this.#states[id] as Rows)),
     )
     expect(this.#held.filter(([rows]) => Object.getPrototypeOf(rows) !== Object.prototype)).toEqual([])
   }
@@ -95,11 +95,10 @@ class Model {
 
 async function firstSnapshot(response: Response): Promise<[rows: Rows, id: number]> {
   let text = ''
-  for await (const chunk of response.body!) {
+  for await (const chunk of response.body ?? []) {
     text += new TextDecoder().decode(chunk)
-    const block = text.split('\n\n').find((lines) => lines.includes('event: snapshot'))
-    if (block)
-      return [JSON.parse(/^data: (.*)/m.exec(block)![1]!).data, Number(/^id: .*:(\d+)/m.exec(block)![1])]
+    const [, id, json] = /^id: .*:(\d+)\nevent: snapshot\ndata: (.*)\n/m.exec(text) ?? []
+    if (json) return [JSON.parse(json).data, Number(id)]
   }
   throw new Error(`no snapshot in ${text}`)
 }

@@ -361,7 +361,7 @@ describe('listeners', () => {
     if (scene.reads === 'in a listener') store.subscribe(read)
     if (scene.reads === 'as it renders') store.subscribe(() => Promise.resolve().then(read))
     await vi.advanceTimersByTimeAsync(0)
-    exchanges[0]!.refuse(scene.status)
+    exchanges[0]?.refuse(scene.status)
     await vi.advanceTimersByTimeAsync(1000)
     expect(store.error).toMatchObject({ status: scene.status })
     expect(reportError.mock.calls).toEqual(Array(scene.reports).fill([store.error]))
