@@ -136,7 +136,7 @@ describe('bad input', () => {
 describe('a direct call', () => {
   test('whose function returns the rows changes nothing, and does not walk through them', () => {
     const ownKeys = vi.fn(Reflect.ownKeys)
-    const rows: Rows = new Proxy({ a: 1 }, { ownKeys })
+    const rows = new Proxy<Rows>({ a: 1 }, { ownKeys })
     expect(rowReducer((same: Rows) => same)(rows, anyEvent) === rows).toBe(true)
     expect(ownKeys).not.toHaveBeenCalled()
   })
