@@ -2,6 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { createProjection, createStore, rowReducer } from '../../../src/extensions/state/index.ts'
 import { type BusEvent, EventBus } from '../../../src/index.ts'
+import { open } from '../../backends/log/scripted-log.ts'
 import { eventText, fakeServer, snapshotText } from '../../support/client/server.ts'
 import { pass } from '../../support/clock.ts'
 
@@ -9,7 +10,7 @@ type Rows = Record<string, unknown>
 type Reduce = (rows: Rows, event: BusEvent) => Rows
 
 beforeEach(() => {
-  vi.useFakeTimers()
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'Date', 'performance'] })
 })
 
 afterEach(() => {
@@ -81,6 +82,20 @@ describe('in a projection', () => {
     set('backup', null)
     set('a', 2)
     expect(projection.value).toEqual({ a: 2, backup: { a: 1 } })
+  })
+
+  test('a loaded state stays as it was, also if it replaces rows that nobody has read', async () => {
+    const { bus, server } = await open()
+    const loaded = { a: 1 }
+    const load = () => ({ data: loaded, lastEventId: 0, epoch: bus.epoch })
+    const projection = createProjection(bus, { initial: {} as Rows, reduce: rowReducer(byType), load })
+    await projection.ready
+    await bus.publish({ type: 'b', data: 2 })
+    server.replace('other')
+    await bus.catchUp()
+    await projection.ready
+    await bus.publish({ type: 'c', data: 3 })
+    expect([loaded, projection.value]).toEqual([{ a: 1 }, { a: 1, c: 3 }])
   })
 
   test('a wrapper that passes on the properties of the reducer is still called', () => {
