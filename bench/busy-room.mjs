@@ -5,7 +5,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { EventBus } from '../dist/index.js'
-import { serveChannels, serveSse } from '../dist/node.js'
+import { serveChannels, serveSse, toNodeHandler } from '../dist/node.js'
 import { createPostgresBus } from '../dist/postgres.js'
 import { createRedisBus } from '../dist/redis.js'
 import { sseResponse } from '../dist/web.js'
@@ -35,7 +35,8 @@ const peers = [
 const siblings = [
   { name: '`serveSse` with `user`', start: nodeServer(withUsers) },
   { name: '`serveChannels`', start: nodeServer(overChannels), protocol: 'channels' },
-  { name: '`sseResponse` in Hono', start: nodeServer(inHono) },
+  { name: '`sseResponse` in Hono', start: nodeServer(() => inHono(withHonosServer)) },
+  { name: '`sseResponse` in Hono under `toNodeHandler`', start: nodeServer(() => inHono(toNodeHandler)) },
   { name: '`serveSse` through Redis', start: nodeServer(throughRedis) },
   { name: '`serveSse` through PostgreSQL', start: nodeServer(throughPostgres) },
 ].map((contender) => ({ ...contender, rates: [BUSY] }))
@@ -167,12 +168,15 @@ function overChannels() {
   return roomOf(bus, (req, res) => serveChannels(() => ({ bus }), req, res))
 }
 
-async function inHono() {
+async function inHono(adapt) {
   const { Hono } = await import('hono')
-  const { getRequestListener } = await import('@hono/node-server')
   const bus = new EventBus()
   const app = new Hono().get('/', (context) => sseResponse(bus, context.req.raw))
-  return roomOf(bus, getRequestListener(app.fetch))
+  return roomOf(bus, await adapt(app.fetch))
+}
+
+async function withHonosServer(fetch) {
+  return (await import('@hono/node-server')).getRequestListener(fetch)
 }
 
 async function throughRedis() {

@@ -15,6 +15,9 @@ const ON_SENT_AWAY: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.onSentAwa
 /** The body yields to the event loop during a replay, so its reader need not. That would hold back live events too. */
 export const SELF_PACED: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.selfPaced')
 
+/** Set by the reader: it neither changes nor transfers its chunks, so the body need not copy the bytes that streams share. */
+export const READ_ONLY: symbol = /* @__PURE__ */ Symbol.for('resumable-bus.readOnly')
+
 export function markBody(body: ReadableStream | Response, mark: symbol, value: unknown = true): void {
   Object.defineProperty(body, mark, { value, configurable: true })
 }
