@@ -14,7 +14,7 @@ export const MAX_STATE_DEPTH = 1024
 /** Whether JSON text is nested deeper than `limit`. Takes linear time, and accepts text that is not valid JSON. */
 export function isTooDeep(json: string, limit: number = MAX_JSON_DEPTH): boolean {
   // Each level takes two brackets.
-  if (json.length <= 2 * limit) return false
+  if (json.length <= 2 * limit || countOf('{', json, limit) + countOf('[', json, limit) <= limit) return false
   let depth = 0
   for (let at = 0; at < json.length; at++) {
     const char = json[at]
@@ -23,6 +23,13 @@ export function isTooDeep(json: string, limit: number = MAX_JSON_DEPTH): boolean
     else if ((char === '[' || char === '{') && ++depth > limit) return true
   }
   return false
+}
+
+/** Stops once there are more than `limit`. A search takes a tenth of the time of the walk that it may spare. */
+function countOf(char: string, text: string, limit: number): number {
+  let count = 0
+  for (let at = text.indexOf(char); at >= 0 && count <= limit; at = text.indexOf(char, at + 1)) count++
+  return count
 }
 
 function endOfString(json: string, start: number): number {

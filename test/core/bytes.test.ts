@@ -29,6 +29,7 @@ describe("an event's size is the UTF-8 bytes of its envelope as JSON", () => {
     ['control characters and quotes', '"\\\n\r\t\0\u0007'],
     ['line separators', '\u2028\u2029'],
     ['the edges of each length', '\u007f\u0080\u07ff\u0800\uffff\u{10000}\u{10ffff}'],
+    ['a long text', 'aä€😀'.repeat(200)],
     ['an empty string', ''],
     ['null', null],
     ['nested data', { a: [1, 'ü', { b: null, c: undefined }], d: new Date(0) }],
