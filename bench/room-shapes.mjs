@@ -4,12 +4,14 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { BusRegistry } from '../dist/index.js'
 import { serveSse } from '../dist/node.js'
 import { formatSseFrame } from '../dist/sse.js'
+import { startBun } from './harness/bun-server.mjs'
 import { startNchan } from './harness/nchan-server.mjs'
 import { STEP_SECONDS, startLoad, UNPACED } from './harness/room-load.mjs'
 import { nodeServer } from './harness/room-server.mjs'
 
 const plain = route('Default options', () => ({}))
 const nchan = { name: 'nchan', start: startNchan }
+const bun = { name: 'Bun pub/sub (cannot replay)', start: startBun, protocol: 'ws' }
 const batching = { name: 'Bare batching server (cannot replay)', start: nodeServer(withBatching) }
 const variants = [
   route("`data: 'text'`", () => ({ data: 'text' })),
@@ -42,6 +44,16 @@ export default [
     })),
   ),
   shape(
+    { clients: 5000 },
+    { title: 'A room with 5,000 clients', ...throughput, baselines: [batching, bun] },
+    {
+      title: '… p99 latency at that load',
+      unit: 'ms',
+      pick: ({ p99Ms }) => p99Ms,
+      baselines: [batching, bun],
+    },
+  ),
+  shape(
     { bytes: 5000, rate: 300 },
     { title: '1,000 clients, 5 KB events, delivered of 300 offered', ...throughput, baselines: [batching] },
   ),
@@ -60,9 +72,9 @@ export default [
   ),
 ]
 
-async function prepare({ start, clients, rooms, bytes, rate, isQuick }) {
-  const { port, cpuUs } = await start({ clients })
-  const offer = await startLoad({ port, clients, rooms, bytes })
+async function prepare({ start, clients, protocol, rooms, bytes, rate, isQuick }) {
+  const { port, cpuUs = () => Number.NaN } = await start({ clients })
+  const offer = await startLoad({ port, clients, protocol, rooms, bytes })
   return {
     async sample() {
       const before = cpuUs()

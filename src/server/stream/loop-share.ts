@@ -15,8 +15,11 @@ const BACKLOG_MS = 1
 const WRITES_PER_TURN = 128
 /** While no more streams than this write in a turn, none has to wait. */
 const FEW_STREAMS = 32
-/** A long line gets more writes, or its latency would grow with its length times the duration of a turn. */
-const TURNS_PER_ROUND = 8
+/**
+ * A long line gets more writes, or its latency would grow with its length times the duration of a turn. With fewer turns, requests
+ * wait longer, and each write carries fewer of their events.
+ */
+const TURNS_PER_ROUND = 12
 
 /** A stream whose writes can be postponed. */
 export interface Writer {
