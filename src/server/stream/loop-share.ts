@@ -15,16 +15,17 @@ const BACKLOG_MS = 1
 const WRITES_PER_TURN = 128
 /** While no more streams than this write in a turn, none has to wait. */
 const FEW_STREAMS = 32
-/**
- * A long line gets more writes, or its latency would grow with its length times the duration of a turn. With fewer turns, requests
- * wait longer, and each write carries fewer of their events.
- */
-const TURNS_PER_ROUND = 12
+/** A long line gets more writes, or its latency would grow with its length times the duration of a turn. */
+const TURNS_PER_ROUND = 8
+/** A write of this size takes about twice as long, so a long line of them gets half as many. Its publishers would wait otherwise. */
+const LARGE_WRITE_BYTES = 32_768
 
 /** A stream whose writes can be postponed. */
 export interface Writer {
   /** The last turn in which it wrote without waiting. Only `LoopShare` uses it. */
   lastTurn: number
+  /** What it has to write so far. */
+  readonly heldBytes: number
   /** Its wait is over. Must not throw. */
   onTurn(): void
 }
@@ -106,7 +107,9 @@ export class LoopShare {
 
   /** Rooms get equal shares, so that a quiet one does not wait behind the clients of a busy one. */
   #serveLines(): void {
-    let left = Math.max(WRITES_PER_TURN, Math.ceil(this.#waiting / TURNS_PER_ROUND))
+    const [firstLine] = this.#lines.values()
+    const turns = TURNS_PER_ROUND * ((firstLine?.[0]?.heldBytes ?? 0) < LARGE_WRITE_BYTES ? 1 : 2)
+    let left = Math.max(WRITES_PER_TURN, Math.ceil(this.#waiting / turns))
     for (const [room, line] of this.#lines) {
       if (left === 0) return
       const writers = line.splice(0, Math.ceil(left / this.#lines.size))
