@@ -54,7 +54,7 @@ export function rowReducer<Row extends AnyRow, Event = BusEvent>(
   const reduce = (rows: Record<string, Row>, event: Event): Record<string, Row> => {
     const changed = changedRows(changesOf, rows, event as BusEvent)
     if (changed.length === 0) return rows
-    const next = copyOf(rows, Object.keys(rows))
+    const next = { ...rows }
     for (const [key, row] of changed) put(next, key, row)
     return next as typeof rows
   }
@@ -63,15 +63,21 @@ export function rowReducer<Row extends AnyRow, Event = BusEvent>(
 }
 
 class RowState implements ReducedState<Rows> {
-  pauseMs = 0
   readonly #changes: Changes
   #rows: Rows
   /** The rows are a copy that nobody has read. */
   #isUnread = false
+  /** Unknown until the first change, and then kept up to date: listing integer keys takes ten times as long as a copy. */
+  #size: number | undefined
 
   constructor(changes: Changes, initial: Rows) {
     this.#changes = changes
     this.#rows = initial
+  }
+
+  get pauseMs(): number {
+    const size = this.#size ?? 0
+    return size > MAX_UNPAUSED_ROWS ? size / ROWS_PER_PAUSE_MS : 0
   }
 
   get value(): Rows {
@@ -84,6 +90,7 @@ class RowState implements ReducedState<Rows> {
   set value(rows: Rows) {
     this.#rows = rows
     this.#isUnread = false
+    this.#size = undefined
   }
 
   apply(event: BusEvent): boolean {
@@ -92,12 +99,14 @@ class RowState implements ReducedState<Rows> {
     for (const [, row] of changed) freezeState(row)
     // A new row that contains the rows, as for an undo, has just frozen them.
     if (!this.#isUnread || !Object.isExtensible(this.#rows)) {
-      const keys = Object.keys(this.#rows)
-      this.#rows = copyOf(this.#rows, keys)
+      this.#rows = { ...this.#rows }
       this.#isUnread = true
-      this.pauseMs = keys.length > MAX_UNPAUSED_ROWS ? keys.length / ROWS_PER_PAUSE_MS : 0
     }
-    for (const [key, row] of changed) put(this.#rows, key, row)
+    this.#size ??= Object.keys(this.#rows).length
+    for (const [key, row] of changed) {
+      this.#size += Number(row !== undefined) - Number(Object.hasOwn(this.#rows, key))
+      put(this.#rows, key, row)
+    }
     return true
   }
 }
@@ -123,13 +132,6 @@ function kindOf(value: unknown): string {
   return value === undefined || value === null
     ? `${value}`
     : Object.prototype.toString.call(value).slice(8, -1)
-}
-
-/** A spread takes twice as long for thousands of keys. */
-function copyOf(rows: Rows, keys: readonly string[]): Rows {
-  const copy = {}
-  for (const key of keys) put(copy, key, rows[key])
-  return copy
 }
 
 function put(rows: Rows, key: string, row: unknown): void {
