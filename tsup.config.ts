@@ -10,8 +10,8 @@ import entries from './scripts/entries.json'
  */
 const ownChunks = {
   'own-chunk-bus': 'src/core/bus.ts',
-  'own-chunk-event': 'src/core/event.ts',
-  'own-chunk-errors': 'src/core/errors.ts',
+  'own-chunk-event': 'src/core/api/event.ts',
+  'own-chunk-errors': 'src/core/api/errors.ts',
   'own-chunk-queue': 'src/core/queue.ts',
   'own-chunk-random': 'src/util/random.ts',
   'own-chunk-registry': 'src/extensions/registry/registry.ts',

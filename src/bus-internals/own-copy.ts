@@ -1,8 +1,8 @@
 /* An event for one reader, who may edit it or pass it to a library that does. */
 
-import { Copier, isObject } from '../core/copy-data.ts'
-import { cacheOf } from '../core/encoding-cache.ts'
-import type { BusEvent } from '../core/event.ts'
+import type { BusEvent } from '../core/api/event.ts'
+import { Copier, isObject } from '../core/payload/copy-data.ts'
+import { cacheOf } from '../core/payload/encoding-cache.ts'
 
 /** The copy is frozen, but its data is not. It is not retained, and has no cached JSON. */
 export function ownCopyOf(event: BusEvent): BusEvent {

@@ -1,6 +1,6 @@
 /* A bus without a `ringSize` keeps a larger ring that its log has, so that a script with default options deletes no history. */
 
-import { type EventBusOptions, MAX_RING_SIZE } from '../core/options.ts'
+import { type EventBusOptions, MAX_RING_SIZE } from '../core/api/options.ts'
 
 /** The limits that are stored with a log. */
 export interface StoredRing {

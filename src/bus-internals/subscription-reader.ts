@@ -1,5 +1,5 @@
-import type { Subscription } from '../core/bus-like.ts'
-import type { Frame, StateResyncRequired } from '../core/event.ts'
+import type { Subscription } from '../core/api/bus-like.ts'
+import type { Frame, StateResyncRequired } from '../core/api/event.ts'
 
 /**
  * Reads a subscription frame by frame, for code that must not wait: it takes the next frame, or is called back when there is

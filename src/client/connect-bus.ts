@@ -1,4 +1,4 @@
-import type { AnyEvents, EventMap, EventOf, Frame } from '../core/event.ts'
+import type { AnyEvents, EventMap, EventOf, Frame } from '../core/api/event.ts'
 import { rejectListener } from '../util/check.ts'
 import { warnOfIgnoredStart } from '../util/ignored-start.ts'
 import { warnOfMisspelledOptions } from '../util/misspelled-options.ts'

@@ -1,5 +1,5 @@
-import type { AnyEvents } from '../core/event.ts'
-import type { JsonEvents } from '../core/json-view.ts'
+import type { AnyEvents } from '../core/api/event.ts'
+import type { JsonEvents } from '../core/api/json-view.ts'
 import { MAX_CHANNEL_NAME_LENGTH } from '../protocol/channels.ts'
 import { checkName, rejectOptions } from '../util/check.ts'
 import { dispose } from '../util/dispose.ts'

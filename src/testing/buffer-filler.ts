@@ -5,9 +5,9 @@
  * than the route takes them, because an overflow of its queue would pass for backpressure.
  */
 
-import type { Subscription } from '../core/bus-like.ts'
-import { sizeOf, utf8Length } from '../core/encoding-cache.ts'
-import type { BusEvent } from '../core/event.ts'
+import type { Subscription } from '../core/api/bus-like.ts'
+import type { BusEvent } from '../core/api/event.ts'
+import { sizeOf, utf8Length } from '../core/payload/encoding-cache.ts'
 import type { WireBlock } from './endpoint-connection.ts'
 import { EndpointRun, type RunContext } from './endpoint-run.ts'
 import { nextTurn, POLL_MS, pause, realNow } from './property.ts'

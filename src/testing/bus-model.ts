@@ -1,7 +1,7 @@
 /* The specification of a bus with one subscriber, as the frames that the subscriber must get. It shares no code with the bus. */
 
-import type { SubscribeOptions } from '../core/bus-like.ts'
-import type { BusEvent } from '../core/event.ts'
+import type { SubscribeOptions } from '../core/api/bus-like.ts'
+import type { BusEvent } from '../core/api/event.ts'
 import type { ReceivedFrame } from './invariants.ts'
 
 export interface PageQuery {

@@ -1,4 +1,4 @@
-import type { EventBusOptions } from '../core/options.ts'
+import type { EventBusOptions } from '../core/api/options.ts'
 import type { Trial } from './property.ts'
 
 /** The bus reports these as callback errors, but a correct subject can cause them. */

@@ -1,7 +1,7 @@
 /* The scenarios of `checkConsumer`, and the fixed restarts that `strict` adds to the generated ones. */
 
 import { type Arbitrary, configureGlobal, readConfigureGlobal, sample } from 'fast-check'
-import type { PublishInput } from '../core/event.ts'
+import type { PublishInput } from '../core/api/event.ts'
 import { plainOptions } from '../util/instance-options.ts'
 import type { Fault } from './faulty-fetch.ts'
 import {

@@ -1,7 +1,7 @@
 /* One process of the server that `checkConsumer` supplies: a bus, served as a single stream or as any number of channels. */
 
+import type { BusEvent, PublishInput } from '../core/api/event.ts'
 import { EventBus } from '../core/bus.ts'
-import type { BusEvent, PublishInput } from '../core/event.ts'
 import { CHANNELS_PARAM, type ChannelEntry } from '../protocol/channels.ts'
 import { parseEntries } from '../server/web/channel-request.ts'
 import { channelsResponse, type SseStreamOptions, sseResponse } from '../server/web/index.ts'

@@ -1,7 +1,7 @@
 /* A client that resumes as `EventSource` does, and audits every block that it reads. */
 
+import { type BusEvent, isReservedType, type StateResyncRequired } from '../core/api/event.ts'
 import type { EventBus } from '../core/bus.ts'
-import { type BusEvent, isReservedType, type StateResyncRequired } from '../core/event.ts'
 import { type ChannelMarker, MARKER_EVENT } from '../protocol/channels.ts'
 import type { WireBlock } from './endpoint-connection.ts'
 import { IdDiagnosis } from './id-diagnosis.ts'

@@ -1,6 +1,6 @@
 /* An in-process `fetch` whose connections fail on a plan. */
 
-import { utf8 } from '../core/encoding-cache.ts'
+import { utf8 } from '../core/payload/encoding-cache.ts'
 import { check, wrongType } from '../util/check.ts'
 import { createError, outOfRange } from '../util/errors.ts'
 import { plainOptions } from '../util/instance-options.ts'

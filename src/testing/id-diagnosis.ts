@@ -1,6 +1,6 @@
 /* Explains a failure by a route's `id:` lines. It never fails a route itself, since a greeting may look like an event without an ID. */
 
-import type { BusEvent } from '../core/event.ts'
+import type { BusEvent } from '../core/api/event.ts'
 import type { WireBlock } from './endpoint-connection.ts'
 import { isEqualOverJson, isTextOf, show } from './values.ts'
 import { Violation } from './violation.ts'

@@ -1,7 +1,7 @@
+import type { SubscribeOptions, Subscription } from '../core/api/bus-like.ts'
+import type { BusEvent, Frame, PublishInput } from '../core/api/event.ts'
+import type { PublishArgument } from '../core/api/publish-options.ts'
 import { EventBus } from '../core/bus.ts'
-import type { SubscribeOptions, Subscription } from '../core/bus-like.ts'
-import type { BusEvent, Frame, PublishInput } from '../core/event.ts'
-import type { PublishArgument } from '../core/publish-options.ts'
 
 /** Records every event, also those that the route publishes, and shows when the route reads the head for a snapshot. */
 export class ObservedBus extends EventBus {

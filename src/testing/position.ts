@@ -1,6 +1,6 @@
 /* The ordering rules: follows one consumer through its frames, and throws at the first ID that cannot come next. */
 
-import type { StateResyncRequired } from '../core/event.ts'
+import type { StateResyncRequired } from '../core/api/event.ts'
 import { Violation } from './violation.ts'
 
 export class ConsumerPosition {

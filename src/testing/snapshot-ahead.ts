@@ -1,6 +1,6 @@
 /* Judges a snapshot that differs from the state at its ID. A query that runs after the ID was read may see later events. */
 
-import type { BusEvent } from '../core/event.ts'
+import type { BusEvent } from '../core/api/event.ts'
 import { isEqual, overJson } from './values.ts'
 
 export interface SnapshotLead {

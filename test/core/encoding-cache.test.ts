@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it, vi } from 'vitest'
-import { cacheOf, envelopeJson, payloadJson, sizeOf, stamp } from '../../src/core/encoding-cache.ts'
+import { cacheOf, envelopeJson, payloadJson, sizeOf, stamp } from '../../src/core/payload/encoding-cache.ts'
 import { type BusEvent, EventBus } from '../../src/index.ts'
 import { sseResponse } from '../../src/server/web/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'

@@ -1,5 +1,5 @@
 import { expect, it, onTestFinished } from 'vitest'
-import { KeyIndex } from '../../src/core/key-index.ts'
+import { KeyIndex } from '../../src/core/retention/key-index.ts'
 import { BusRegistry, EventBus } from '../../src/index.ts'
 import { drained } from '../support/bus/reading.ts'
 import { useConsole } from '../support/console.ts'

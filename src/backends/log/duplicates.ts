@@ -1,6 +1,6 @@
 /* Finds the first events of retried publishes. A driver only looks up keys: its log keeps more events than the bus retains. */
 
-import type { BusEvent } from '../../core/event.ts'
+import type { BusEvent } from '../../core/api/event.ts'
 import { checkId } from './entries.ts'
 import { invalidLog } from './errors.ts'
 import type { LogTail } from './tail.ts'

@@ -1,8 +1,8 @@
 /* Converts between events and what a driver stores. Another program may have written that, so nothing is taken on trust. */
 
-import { type Draft, draftOf, type Rejection, rejection } from '../../core/draft.ts'
-import { envelopeJson, sizeOf, stamp } from '../../core/encoding-cache.ts'
-import type { BusEvent } from '../../core/event.ts'
+import type { BusEvent } from '../../core/api/event.ts'
+import { type Draft, draftOf, type Rejection, rejection } from '../../core/payload/draft.ts'
+import { envelopeJson, sizeOf, stamp } from '../../core/payload/encoding-cache.ts'
 import { cursorText, readCursor } from '../../protocol/cursor.ts'
 import { eventTooLarge, invalidLog } from './errors.ts'
 import type { LogBounds, LogEntry } from './shared-log.ts'

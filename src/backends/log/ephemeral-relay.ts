@@ -1,11 +1,11 @@
 /* Carries the ephemeral events of one bus to and from the other buses on its log. Nothing is retried. */
 
-import { rejection } from '../../core/draft.ts'
-import { envelopeJson } from '../../core/encoding-cache.ts'
-import { ephemeralOf } from '../../core/ephemeral.ts'
-import type { EphemeralEvent } from '../../core/event.ts'
-import type { Hub } from '../../core/hub.ts'
-import { freshEpoch } from '../../core/options.ts'
+import type { EphemeralEvent } from '../../core/api/event.ts'
+import { freshEpoch } from '../../core/api/options.ts'
+import type { Hub } from '../../core/delivery/hub.ts'
+import { rejection } from '../../core/payload/draft.ts'
+import { envelopeJson } from '../../core/payload/encoding-cache.ts'
+import { ephemeralOf } from '../../core/payload/ephemeral.ts'
 import type { Backend } from './backend.ts'
 
 /** Characters on their way to the backend. More are dropped, since they would delay the events that must be stored. */

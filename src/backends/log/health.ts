@@ -3,7 +3,7 @@
  * told when the first one fails, and when the last one recovers.
  */
 
-import type { BackendDiagnostic } from '../../core/diagnostics.ts'
+import type { BackendDiagnostic } from '../../core/api/diagnostics.ts'
 import type { Membership } from '../../util/probe-group.ts'
 
 /** With their backoff, these take about five seconds. Fewer are no outage. */

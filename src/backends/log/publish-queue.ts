@@ -15,8 +15,8 @@
  * The end of the log goes the same way, as a batch of its own.
  */
 
-import type { BusEvent } from '../../core/event.ts'
-import { freshEpoch } from '../../core/options.ts'
+import type { BusEvent } from '../../core/api/event.ts'
+import { freshEpoch } from '../../core/api/options.ts'
 import { Changes } from '../../util/changes.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { now, sleep } from '../../util/timer.ts'

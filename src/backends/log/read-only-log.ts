@@ -5,7 +5,7 @@
  * then get a resync, as they would from a writer.
  */
 
-import { freshEpoch } from '../../core/options.ts'
+import { freshEpoch } from '../../core/api/options.ts'
 import type { Driver } from './backend.ts'
 import type { CheckQueue } from './check-queue.ts'
 import { readOnlyError, unsupported } from './errors.ts'

@@ -1,4 +1,4 @@
-import type { BusEvent } from '../../core/event.ts'
+import type { BusEvent } from '../../core/api/event.ts'
 import type { Backend } from './backend.ts'
 import { checkPage, type EpochBounds, readEntry } from './entries.ts'
 import type { Page } from './page-cache.ts'

@@ -1,4 +1,4 @@
-import type { BusEvent } from '../../core/event.ts'
+import type { BusEvent } from '../../core/api/event.ts'
 import { readEntry } from './entries.ts'
 import { readEntries } from './read-page.ts'
 import type { LogTail } from './tail.ts'

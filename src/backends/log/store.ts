@@ -1,7 +1,7 @@
-import type { Backend } from '../../core/backend.ts'
-import type { Replay, ReplayReader } from '../../core/replay.ts'
-import type { EventRing } from '../../core/ring.ts'
-import type { Store } from '../../core/store.ts'
+import type { Backend } from '../../core/retention/backend.ts'
+import type { Replay, ReplayReader } from '../../core/retention/replay.ts'
+import type { EventRing } from '../../core/retention/ring.ts'
+import type { Store } from '../../core/retention/store.ts'
 import { LogReplay } from './replay.ts'
 import type { LogTail } from './tail.ts'
 

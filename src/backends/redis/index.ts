@@ -4,8 +4,8 @@
  */
 
 import { reportOnce } from '../../bus-internals/hub-of.ts'
-import type { AnyEvents, EventMap } from '../../core/event.ts'
-import type { SchemaOptions } from '../../core/schemas.ts'
+import type { AnyEvents, EventMap } from '../../core/api/event.ts'
+import type { SchemaOptions } from '../../core/api/schemas.ts'
 import { createLogBus, type LogBus } from '../log/bus.ts'
 import type { LogDiagnostic } from '../log/options.ts'
 import { checkRedisOptions, type RedisBusOptions } from './options.ts'

@@ -3,8 +3,8 @@
  * room, and the file confirms a match. If the memory budget drops the hashes too, the next lookup reads them from the file again.
  */
 
-import { chargeKeys, type Holder, type Weighing } from '../../core/budget.ts'
-import type { SparedKeys } from '../../core/key-index.ts'
+import { chargeKeys, type Holder, type Weighing } from '../../core/memory/budget.ts'
+import type { SparedKeys } from '../../core/retention/key-index.ts'
 
 /** The keys in the file. Both methods throw `SqliteBusError`. */
 export interface KeySource {

@@ -1,7 +1,7 @@
 /* A bus whose events are stored in a SQLite file, for one process. Clients resume across restarts. */
 
-import type { AnyEvents, EventMap } from '../../core/event.ts'
-import type { SchemaOptions } from '../../core/schemas.ts'
+import type { AnyEvents, EventMap } from '../../core/api/event.ts'
+import type { SchemaOptions } from '../../core/api/schemas.ts'
 import { SqliteBus } from './bus.ts'
 import { checkSqliteOptions, type SqliteBusOptions } from './options.ts'
 

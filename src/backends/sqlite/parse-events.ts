@@ -1,8 +1,8 @@
 /* The JSON of a row: turns it back into events, and cuts events out of it. */
 
-import { stamp } from '../../core/encoding-cache.ts'
-import type { BusEvent } from '../../core/event.ts'
-import { lostEvent } from '../../core/lost-event.ts'
+import type { BusEvent } from '../../core/api/event.ts'
+import { lostEvent } from '../../core/api/lost-event.ts'
+import { stamp } from '../../core/payload/encoding-cache.ts'
 import { createError } from '../../util/errors.ts'
 
 /** Earlier versions stored this for an event without a type. It cannot occur in valid JSON, not even inside a string. */

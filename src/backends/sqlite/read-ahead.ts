@@ -1,7 +1,7 @@
 /* The rest of the row that a replay is reading. The row cache may drop that row, so these events need a limit of their own. */
 
-import { weightOf } from '../../core/encoding-cache.ts'
-import type { BusEvent } from '../../core/event.ts'
+import type { BusEvent } from '../../core/api/event.ts'
+import { weightOf } from '../../core/payload/encoding-cache.ts'
 
 /** Estimated memory, for all replays of a process together. */
 const MAX_WEIGHT = 32 * 2 ** 20

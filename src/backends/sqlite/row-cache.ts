@@ -1,7 +1,7 @@
 /* The rows that replays have recently read from a file, so that a crowd of clients parses and encodes each event once. */
 
-import type { BusEvent } from '../../core/event.ts'
-import { memoryLimit } from '../../core/heap.ts'
+import type { BusEvent } from '../../core/api/event.ts'
+import { memoryLimit } from '../../core/memory/heap.ts'
 import { after } from '../../util/timer.ts'
 import type { OpenLog } from './open-log.ts'
 

@@ -1,6 +1,6 @@
 /* Makes frames of the blocks that a bus writes, and drops events that came before. */
 
-import type { Frame } from '../../core/event.ts'
+import type { Frame } from '../../core/api/event.ts'
 import { createError } from '../../util/errors.ts'
 import { controlTypeOf } from '../frames/control-type.ts'
 import { CursorTracker, type ResyncData } from '../frames/cursor-tracker.ts'

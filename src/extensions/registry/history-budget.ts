@@ -6,7 +6,7 @@
  * head, and filtered out when they outnumber the others. An event therefore costs amortized O(1), however many rings there are.
  */
 
-import type { EventRing, RingBudget } from '../../core/ring.ts'
+import type { EventRing, RingBudget } from '../../core/retention/ring.ts'
 import { createFinalizer, type Weak, weakly } from '../../util/weak.ts'
 
 /** An event is retained as its object and as its JSON, which are about the same size. */

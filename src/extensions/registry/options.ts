@@ -1,10 +1,10 @@
 /* The options of a registry, checked, with every default filled in. */
 
+import type { BackendDiagnostic, Diagnostic } from '../../core/api/diagnostics.ts'
+import type { AnyEvents, EventMap } from '../../core/api/event.ts'
+import { checkBusOptions, copyBusOptions, type EventBusOptions } from '../../core/api/options.ts'
+import type { SchemaOptions } from '../../core/api/schemas.ts'
 import type { EventBus } from '../../core/bus.ts'
-import type { BackendDiagnostic, Diagnostic } from '../../core/diagnostics.ts'
-import type { AnyEvents, EventMap } from '../../core/event.ts'
-import { checkBusOptions, copyBusOptions, type EventBusOptions } from '../../core/options.ts'
-import type { SchemaOptions } from '../../core/schemas.ts'
 import { bindContext } from '../../util/async-context.ts'
 import { invalidArgument } from '../../util/errors.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'

@@ -1,6 +1,6 @@
 /* Detaches the slices in the rings of quiet rooms, a few in each turn of the event loop, since thousands may go quiet together. */
 
-import type { EventRing } from '../../core/ring.ts'
+import type { EventRing } from '../../core/retention/ring.ts'
 import { afterTurn } from '../../util/after-turn.ts'
 
 /** Events of this weight take a few milliseconds. */

@@ -1,8 +1,8 @@
 /* Adds up the statistics of a registry's buses. */
 
-import type { BusLike } from '../../core/bus-like.ts'
-import type { BusStats } from '../../core/diagnostics.ts'
-import type { RingUsage } from '../../core/ring.ts'
+import type { BusLike } from '../../core/api/bus-like.ts'
+import type { BusStats } from '../../core/api/diagnostics.ts'
+import type { RingUsage } from '../../core/retention/ring.ts'
 
 const COUNTERS = ['published', 'received', 'rejected', 'refused', 'evicted', 'warned', 'resyncs'] as const
 

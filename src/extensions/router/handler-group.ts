@@ -1,7 +1,7 @@
 /* The calls of handlers that have not finished, and how one of them may wait for the others without waiting for itself. */
 
-import type { BusLike } from '../../core/bus-like.ts'
-import type { BusEvent } from '../../core/event.ts'
+import type { BusLike } from '../../core/api/bus-like.ts'
+import type { BusEvent } from '../../core/api/event.ts'
 import { markOpaque } from '../../util/mark-opaque.ts'
 import type { HandlerProgress } from './handler-progress.ts'
 

@@ -1,6 +1,6 @@
 /* What `waitForHandlers` reads of a router or a handler, which may come from another bundle of the package. */
 
-import type { BusLike } from '../../core/bus-like.ts'
+import type { BusLike } from '../../core/api/bus-like.ts'
 
 export interface HandlerProgress {
   readonly bus: BusLike

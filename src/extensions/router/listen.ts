@@ -1,5 +1,5 @@
-import type { BusLike, Subscription } from '../../core/bus-like.ts'
-import type { BusEvent, StateResyncRequired } from '../../core/event.ts'
+import type { BusLike, Subscription } from '../../core/api/bus-like.ts'
+import type { BusEvent, StateResyncRequired } from '../../core/api/event.ts'
 import { patternFilter } from './match-events.ts'
 import type { PatternSegment } from './pattern.ts'
 

@@ -1,7 +1,7 @@
 /* Patterns for events as a filter of `bus.subscribe`, with an index by which the bus finds the subscribers of such filters. */
 
-import type { BusEvent } from '../../core/event.ts'
-import type { Filter, FilterIndex } from '../../core/filter-index.ts'
+import type { BusEvent } from '../../core/api/event.ts'
+import type { Filter, FilterIndex } from '../../core/api/filter-index.ts'
 import { check } from '../../util/check.ts'
 import { type OptionRules, readOptions } from '../../util/read-options.ts'
 import { matchSegments, type PatternSegment, parsePattern, SEPARATOR, splitInput } from './pattern.ts'

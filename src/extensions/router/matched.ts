@@ -1,6 +1,6 @@
-import type { BusEvent } from '../../core/event.ts'
+import type { BusEvent } from '../../core/api/event.ts'
 
-export type { EventIn } from '../../core/bus-like.ts'
+export type { EventIn } from '../../core/api/bus-like.ts'
 
 /**
  * The events of a bus that a pattern for the type can match: one kind if the pattern is a literal in the bus's event map,

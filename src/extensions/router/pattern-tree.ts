@@ -6,7 +6,7 @@
  * to the child for `a`, to that for `*`, and to those for groups that contain `a`.
  */
 
-import type { BusEvent } from '../../core/event.ts'
+import type { BusEvent } from '../../core/api/event.ts'
 import { ANY_SEGMENTS, ONE_SEGMENT, type PatternSegment, SEPARATOR, splitInput } from './pattern.ts'
 
 /** Most nodes belong to one pattern and live as short as it does, so parts that few nodes need are made when they do. */

@@ -1,9 +1,9 @@
 /* How a starting projection gets from its state to the last event of its bus. */
 
 import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
-import type { StateLog } from '../../core/backend.ts'
-import type { BusLike } from '../../core/bus-like.ts'
-import type { BusEvent, StateResyncRequired } from '../../core/event.ts'
+import type { BusLike } from '../../core/api/bus-like.ts'
+import type { BusEvent, StateResyncRequired } from '../../core/api/event.ts'
+import type { StateLog } from '../../core/retention/backend.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import type { KeptEvents } from './kept-events.ts'

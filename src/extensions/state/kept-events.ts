@@ -1,7 +1,7 @@
 /* The live events that arrive while a projection is starting. A burst may push them out of the log before the state is there. */
 
-import { sizeOf } from '../../core/encoding-cache.ts'
-import type { BusEvent } from '../../core/event.ts'
+import type { BusEvent } from '../../core/api/event.ts'
+import { sizeOf } from '../../core/payload/encoding-cache.ts'
 
 /** Bytes of JSON, for all projections of a process together. */
 const MAX_KEPT_BYTES = 32 * 2 ** 20

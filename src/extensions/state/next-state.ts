@@ -1,6 +1,6 @@
 /* Applies an event, on both ends alike. */
 
-import type { BusEvent } from '../../core/event.ts'
+import type { BusEvent } from '../../core/api/event.ts'
 import { createError } from '../../util/errors.ts'
 
 /** The part of a definition that both ends share. */

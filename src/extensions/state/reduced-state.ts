@@ -1,6 +1,6 @@
 /* The state of a projection or a store, and the way in which its reducer changes it. */
 
-import type { BusEvent } from '../../core/event.ts'
+import type { BusEvent } from '../../core/api/event.ts'
 import { freezeState } from './freeze.ts'
 import { nextState, type Reducer } from './next-state.ts'
 

@@ -1,6 +1,6 @@
 /* Rows by key. In a projection or a store, they change in place until somebody reads them, and are copied at the next change. */
 
-import type { BusEvent } from '../../core/event.ts'
+import type { BusEvent } from '../../core/api/event.ts'
 import { check } from '../../util/check.ts'
 import { createError, invalidArgument } from '../../util/errors.ts'
 import { freezeState } from './freeze.ts'

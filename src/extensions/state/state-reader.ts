@@ -17,7 +17,7 @@ import {
   FrameReader,
   type FrameSink,
 } from '../../client/internal.ts'
-import type { BusEvent, Frame } from '../../core/event.ts'
+import type { BusEvent, Frame } from '../../core/api/event.ts'
 import { noSnapshot } from './errors.ts'
 
 export interface StateHandler {

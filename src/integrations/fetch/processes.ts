@@ -7,7 +7,7 @@
  */
 
 import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
-import type { BusLike } from '../../core/bus-like.ts'
+import type { BusLike } from '../../core/api/bus-like.ts'
 import { pause } from '../../util/timer.ts'
 import type { Run } from './run.ts'
 

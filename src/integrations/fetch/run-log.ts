@@ -2,8 +2,8 @@
 
 import { isDurable } from '../../bus-internals/hub-of.ts'
 import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
-import type { BusLike } from '../../core/bus-like.ts'
-import type { BusEvent, Frame } from '../../core/event.ts'
+import type { BusLike } from '../../core/api/bus-like.ts'
+import type { BusEvent, Frame } from '../../core/api/event.ts'
 import { createError } from '../../util/errors.ts'
 
 export class RunLog {

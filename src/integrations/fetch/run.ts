@@ -15,8 +15,8 @@
  *     end       complete with the length of the body, or why not; the first one counts, and nothing after it does
  */
 
-import type { BusLike } from '../../core/bus-like.ts'
-import type { BusEvent, Frame, StateResyncRequired } from '../../core/event.ts'
+import type { BusLike } from '../../core/api/bus-like.ts'
+import type { BusEvent, Frame, StateResyncRequired } from '../../core/api/event.ts'
 import { Changes } from '../../util/changes.ts'
 import { after, settlesWithin } from '../../util/timer.ts'
 import { type Identity, mayAccess } from './access.ts'

@@ -6,8 +6,8 @@
  */
 
 import { hubOf } from '../../bus-internals/hub-of.ts'
-import type { BusLike } from '../../core/bus-like.ts'
-import type { BusEvent } from '../../core/event.ts'
+import type { BusLike } from '../../core/api/bus-like.ts'
+import type { BusEvent } from '../../core/api/event.ts'
 import { evictOldest } from '../../util/evict-oldest.ts'
 import type { MessageAddress } from './event-id.ts'
 

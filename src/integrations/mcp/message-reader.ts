@@ -1,5 +1,5 @@
-import type { BusLike, Subscription } from '../../core/bus-like.ts'
-import type { Frame, StateResyncRequired } from '../../core/event.ts'
+import type { BusLike, Subscription } from '../../core/api/bus-like.ts'
+import type { Frame, StateResyncRequired } from '../../core/api/event.ts'
 import type { Cursor } from '../../protocol/cursor.ts'
 import { after } from '../../util/timer.ts'
 import { replayFailure } from './errors.ts'

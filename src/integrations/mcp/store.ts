@@ -5,7 +5,7 @@
  * replay begins with a gap.
  */
 
-import type { BusEvent, Frame, StateResyncRequired } from '../../core/event.ts'
+import type { BusEvent, Frame, StateResyncRequired } from '../../core/api/event.ts'
 import type { Cursor } from '../../protocol/cursor.ts'
 import { check } from '../../util/check.ts'
 import { evictOldest } from '../../util/evict-oldest.ts'

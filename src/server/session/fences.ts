@@ -5,9 +5,9 @@
  * Several sessions, in several processes, may share a bus. So a fence carries a random name of its session.
  */
 
-import type { BusLike } from '../../core/bus-like.ts'
-import type { BusEvent } from '../../core/event.ts'
-import { NEEDS_NO_SCHEMA } from '../../core/schemas.ts'
+import type { BusLike } from '../../core/api/bus-like.ts'
+import type { BusEvent } from '../../core/api/event.ts'
+import { NEEDS_NO_SCHEMA } from '../../core/api/schemas.ts'
 import type { Cursor } from '../../protocol/cursor.ts'
 import type { ReplyQueue } from './replies.ts'
 

@@ -12,7 +12,7 @@
  * the oldest first. A reply that no transport took is never dropped.
  */
 
-import { utf8Length } from '../../core/encoding-cache.ts'
+import { utf8Length } from '../../core/payload/encoding-cache.ts'
 import type { Cursor } from '../../protocol/cursor.ts'
 import { createError, hasCode, invalidArgument } from '../../util/errors.ts'
 import { toJson } from '../../util/json-depth.ts'

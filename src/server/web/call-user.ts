@@ -1,5 +1,5 @@
 import { hubOf } from '../../bus-internals/hub-of.ts'
-import type { BusLike } from '../../core/bus-like.ts'
+import type { BusLike } from '../../core/api/bus-like.ts'
 import { callSafely } from '../../util/call-safely.ts'
 
 /** Calls a user's callback. What it throws or rejects with is reported: once the head was sent, nobody would catch it. */

@@ -6,10 +6,10 @@
  */
 
 import type { BusHub } from '../../bus-internals/hub-of.ts'
-import type { Subscription } from '../../core/bus-like.ts'
-import { sizeOf } from '../../core/encoding-cache.ts'
-import type { BusEvent, Frame } from '../../core/event.ts'
-import type { Reader } from '../../core/reader.ts'
+import type { Subscription } from '../../core/api/bus-like.ts'
+import type { BusEvent, Frame } from '../../core/api/event.ts'
+import type { Reader } from '../../core/delivery/reader.ts'
+import { sizeOf } from '../../core/payload/encoding-cache.ts'
 import { runSoon } from '../../util/run-soon.ts'
 
 const MAX_EVENTS = 128

@@ -1,4 +1,4 @@
-import { MAX_EPHEMERAL_BYTES } from '../../core/ephemeral.ts'
+import { MAX_EPHEMERAL_BYTES } from '../../core/payload/ephemeral.ts'
 import type { Bytes } from './encoder.ts'
 import { joined } from './join.ts'
 

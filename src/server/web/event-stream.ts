@@ -1,8 +1,8 @@
 /* The lifetime of one subscriber's stream, whatever server it goes through: how it opens, when it wakes, and the ways in which it ends. */
 
 import { hubOf, reportOnce, reserveSlot } from '../../bus-internals/hub-of.ts'
-import type { BusLike, Subscription } from '../../core/bus-like.ts'
-import { controlFrame } from '../../core/event.ts'
+import type { BusLike, Subscription } from '../../core/api/bus-like.ts'
+import { controlFrame } from '../../core/api/event.ts'
 import { handoverEnd, type PollResult } from '../../protocol/stream-params.ts'
 import { callSafely } from '../../util/call-safely.ts'
 import { hasCode } from '../../util/errors.ts'

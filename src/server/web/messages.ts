@@ -1,6 +1,6 @@
 /* The options `greeting` and `heartbeatEvent`: blocks of the application that are not events of the bus. */
 
-import { isReservedType } from '../../core/event.ts'
+import { isReservedType } from '../../core/api/event.ts'
 import { EPHEMERAL_EVENT, TEXT_MESSAGES } from '../../protocol/stream-params.ts'
 import { wrongType } from '../../util/check.ts'
 import { invalidArgument } from '../../util/errors.ts'

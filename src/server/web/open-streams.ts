@@ -1,6 +1,6 @@
 import type { BusHub } from '../../bus-internals/hub-of.ts'
 import { hubOf } from '../../bus-internals/hub-of.ts'
-import type { BusLike } from '../../core/bus-like.ts'
+import type { BusLike } from '../../core/api/bus-like.ts'
 import { DeferredReads } from './deferred-reads.ts'
 
 /** A stream, as far as it concerns the others of its bus. */

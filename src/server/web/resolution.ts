@@ -1,6 +1,6 @@
 /* From the name of a channel to its source and its bus, either of which may be a promise. */
 
-import type { BusLike } from '../../core/bus-like.ts'
+import type { BusLike } from '../../core/api/bus-like.ts'
 import type { AsyncContext } from '../../util/async-context.ts'
 import { callSafely } from '../../util/call-safely.ts'
 import { checkBus, isThenable } from '../../util/check.ts'

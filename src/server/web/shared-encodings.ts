@@ -6,8 +6,8 @@
  * events in flight a second encoding.
  */
 
-import type { EncodingCache } from '../../core/encoding-cache.ts'
-import type { BusEvent } from '../../core/event.ts'
+import type { BusEvent } from '../../core/api/event.ts'
+import type { EncodingCache } from '../../core/payload/encoding-cache.ts'
 import { SharedTimer } from '../../util/shared-timer.ts'
 import { now } from '../../util/timer.ts'
 import { CHUNK_BYTES, SLICE_BYTES } from '../stream/chunk.ts'

@@ -12,9 +12,9 @@
 
 import { isDurable, reserveSlot } from '../../bus-internals/hub-of.ts'
 import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
-import type { BusLike, SubscribeOptions, Subscription } from '../../core/bus-like.ts'
-import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../../core/event.ts'
-import { lostEventData } from '../../core/lost-event.ts'
+import type { BusLike, SubscribeOptions, Subscription } from '../../core/api/bus-like.ts'
+import { type BusEvent, controlFrame, type Frame, type StateResyncRequired } from '../../core/api/event.ts'
+import { lostEventData } from '../../core/api/lost-event.ts'
 import { snapshotTooOld } from '../../extensions/snapshot/too-old.ts'
 import type { AsyncContext } from '../../util/async-context.ts'
 import { createError, hasCode, invalidArgument } from '../../util/errors.ts'

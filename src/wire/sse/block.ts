@@ -1,7 +1,7 @@
 /* The one encoder of event-stream blocks, for the formatters and for every server. Its input must have been checked. */
 
-import { type EncodingCache, envelopeJson, payloadJson } from '../../core/encoding-cache.ts'
-import type { Frame } from '../../core/event.ts'
+import type { Frame } from '../../core/api/event.ts'
+import { type EncodingCache, envelopeJson, payloadJson } from '../../core/payload/encoding-cache.ts'
 import { CONTROL_TYPES } from '../../protocol/control-types.ts'
 import { cursorText } from '../../protocol/cursor.ts'
 

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { ownHubOf } from '../../../src/bus-internals/hub-of.ts'
-import { EventRing } from '../../../src/core/ring.ts'
+import { EventRing } from '../../../src/core/retention/ring.ts'
 import { type BusEvent, BusRegistry, EventBus } from '../../../src/index.ts'
 import { observedBus, publish, publishBytes } from '../../support/bus/bus.ts'
 import { collect, Watched } from '../../support/garbage.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { cacheOf } from '../../../src/core/encoding-cache.ts'
+import { cacheOf } from '../../../src/core/payload/encoding-cache.ts'
 import { EventBus, type Frame } from '../../../src/index.ts'
 import { parseCursor } from '../../../src/wire/last-event-id/index.ts'
 import { cursorBlock, frameBlock } from '../../../src/wire/sse/block.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { isControlFrame } from '../../../src/core/event.ts'
+import { isControlFrame } from '../../../src/core/api/event.ts'
 import type { Frame } from '../../../src/index.ts'
 import { formatCursor } from '../../../src/wire/last-event-id/index.ts'
 import { formatSseCursor, formatSseFrame, type SseFrameOptions } from '../../../src/wire/sse/index.ts'

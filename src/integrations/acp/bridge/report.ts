@@ -1,4 +1,4 @@
-import type { Diagnostic } from '../../../core/diagnostics.ts'
+import type { Diagnostic } from '../../../core/api/diagnostics.ts'
 import { callSafely } from '../../../util/call-safely.ts'
 import { printUnhandled } from '../../../util/print-unhandled.ts'
 import type { AcpDiagnostic } from '../diagnostics.ts'

@@ -5,8 +5,8 @@
  * resent after a reconnect, and the client drops the duplicate.
  */
 
-import { payloadJson } from '../../../core/encoding-cache.ts'
-import type { BusEvent } from '../../../core/event.ts'
+import type { BusEvent } from '../../../core/api/event.ts'
+import { payloadJson } from '../../../core/payload/encoding-cache.ts'
 import { cursorText } from '../../../protocol/cursor.ts'
 import { WebSocketTransport } from '../../../server/session/ws-transport.ts'
 import { type TransportStream, transportClosedError } from '../../../server/stream/transport.ts'

@@ -1,5 +1,5 @@
-import { chargeKeys, type Holder, type Weighing } from './budget.ts'
-import { detachSlices } from './memory-of.ts'
+import { chargeKeys, type Holder, type Weighing } from '../memory/budget.ts'
+import { detachSlices } from '../memory/memory-of.ts'
 
 /** The estimated memory of a key without its characters. */
 const KEY_BYTES = 160

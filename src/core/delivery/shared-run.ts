@@ -3,8 +3,8 @@
  * fan-out skips these readers for as long as they do. A reader leaves before it needs to see events one by one.
  */
 
-import { weightOf } from './encoding-cache.ts'
-import type { BusEvent } from './event.ts'
+import type { BusEvent } from '../api/event.ts'
+import { weightOf } from '../payload/encoding-cache.ts'
 
 /** A reader joins only if this many events reach none of its levels. */
 export const MAX_RUN_EVENTS = 128

@@ -1,7 +1,7 @@
 /* The open readers of one bus, and which of them an event may concern. */
 
-import type { BusEvent } from './event.ts'
-import type { FilterIndex } from './filter-index.ts'
+import type { BusEvent } from '../api/event.ts'
+import type { FilterIndex } from '../api/filter-index.ts'
 import type { Reader } from './reader.ts'
 import { SharedRun } from './shared-run.ts'
 

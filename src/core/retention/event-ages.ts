@@ -1,7 +1,7 @@
 /* `maxAgeMs` for a ring. Times are kept beside the events, which keep their shape: one mark for each millisecond that has any. */
 
-import { Deadline } from '../util/deadline.ts'
-import { after } from '../util/timer.ts'
+import { Deadline } from '../../util/deadline.ts'
+import { after } from '../../util/timer.ts'
 
 /**
  * Reading the clock would add a fifth to a publish. After this many events within one millisecond, it is read once for so many, until

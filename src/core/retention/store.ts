@@ -1,8 +1,9 @@
 /* What differs between the buses, as their hub sees it: where the retained events are. */
 
+import type { CheckedBusOptions } from '../api/options.ts'
+import type { RetainedRange } from '../api/resuming.ts'
 import type { Backend } from './backend.ts'
-import type { CheckedBusOptions } from './options.ts'
-import { type Replay, type ReplayReader, type RetainedRange, RingReplay } from './replay.ts'
+import { type Replay, type ReplayReader, RingReplay } from './replay.ts'
 import { EventRing } from './ring.ts'
 
 /** Reading its members delivers no events, so that is safe within a fan-out. */

@@ -1,4 +1,4 @@
-import { printUnhandled } from '../util/print-unhandled.ts'
+import { printUnhandled } from '../../util/print-unhandled.ts'
 
 /**
  * Returns the `id` of a `Cursor` that was passed as options, or spread into them. `known` has the options of the function.

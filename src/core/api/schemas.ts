@@ -1,7 +1,7 @@
 /* Validates the data of events with any library that implements Standard Schema (https://standardschema.dev), version 1. */
 
-import { isThenable, wrongType } from '../util/check.ts'
-import { outOfRange } from '../util/errors.ts'
+import { isThenable, wrongType } from '../../util/check.ts'
+import { outOfRange } from '../../util/errors.ts'
 import { type AnyEvents, type BusEvent, isReservedType } from './event.ts'
 
 /** A schema of zod, Valibot, ArkType or any other library that implements Standard Schema, version 1. */

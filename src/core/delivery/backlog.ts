@@ -1,7 +1,7 @@
 /* The live frames that a subscriber has yet to read. Events count toward its limits, and control frames do not. */
 
-import { sizeOf } from './encoding-cache.ts'
-import type { BusEvent, Frame } from './event.ts'
+import type { BusEvent, Frame } from '../api/event.ts'
+import { sizeOf } from '../payload/encoding-cache.ts'
 
 /** How many slots that were read may stand in front of the head before the rest moves up. */
 const SPARE_SLOTS = 64

@@ -1,4 +1,4 @@
-import type { CodedError } from '../util/errors.ts'
+import type { CodedError } from '../../util/errors.ts'
 
 /**
  * Thrown by `subscribe` when `maxSubscribers` is reached. Check `code` instead of using `instanceof`, because the ESM

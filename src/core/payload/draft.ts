@@ -3,13 +3,13 @@
  * publish or close the bus. So they run here, before the event has its place in the order.
  */
 
+import type { Diagnostic, RejectionReason } from '../api/diagnostics.ts'
+import { type BusEvent, EVENT_SCHEMA_VERSION, isReservedType } from '../api/event.ts'
+import { type CheckedSchemas, validate } from '../api/schemas.ts'
+import { memoryOfPrimitive } from '../memory/memory-of.ts'
 import { Copier } from './copy-data.ts'
-import type { Diagnostic, RejectionReason } from './diagnostics.ts'
 import { cacheJson, keysAfterData, stamp, weightOf } from './encoding-cache.ts'
-import { type BusEvent, EVENT_SCHEMA_VERSION, isReservedType } from './event.ts'
 import { type Members, membersOf } from './members.ts'
-import { memoryOfPrimitive } from './memory-of.ts'
-import { type CheckedSchemas, validate } from './schemas.ts'
 
 /** An event whose id is still 0, and which is not frozen. */
 export type Draft = { -readonly [Key in keyof BusEvent]: BusEvent[Key] }

@@ -1,8 +1,8 @@
 /* The rules of `trim` that all backends share. */
 
-import { check } from '../util/check.ts'
-import { createError } from '../util/errors.ts'
-import { type OptionRules, readOptions } from '../util/read-options.ts'
+import { check } from '../../util/check.ts'
+import { createError } from '../../util/errors.ts'
+import { type OptionRules, readOptions } from '../../util/read-options.ts'
 
 /** The options of a bus's `trim`. */
 export interface TrimOptions {

@@ -3,7 +3,7 @@
  * something about its own stream; they have no id and move no cursor.
  */
 
-import { CONTROL_TYPES } from '../protocol/control-types.ts'
+import { CONTROL_TYPES } from '../../protocol/control-types.ts'
 
 /** The version of the envelope, in `v` of every event and control frame. */
 export const EVENT_SCHEMA_VERSION = 1

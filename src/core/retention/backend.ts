@@ -1,6 +1,6 @@
 /* What a bus with a backend offers the other layers, beyond its public API. */
 
-import type { BusEvent } from './event.ts'
+import type { BusEvent } from '../api/event.ts'
 
 /** Tells whether a bus has been without its backend for so long that its readers must not be taken as up to date. */
 export interface Outage {

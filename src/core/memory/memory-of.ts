@@ -1,6 +1,6 @@
 /* Estimates the memory of a value together with that of its JSON, without making the JSON. */
 
-import { now } from '../util/timer.ts'
+import { now } from '../../util/timer.ts'
 
 /** A string and its JSON take two bytes for each character, or four if one character is outside Latin-1. */
 export const CHARACTER_BYTES = 3

@@ -1,6 +1,6 @@
 /* The reads of an async iterator: they are answered in order, at once or when there is a value. */
 
-import { runSoon } from '../util/run-soon.ts'
+import { runSoon } from '../../util/run-soon.ts'
 
 export const NOTHING: unique symbol = /* @__PURE__ */ Symbol('nothing')
 export const MAX_BATCH = 256

@@ -8,7 +8,7 @@
  * The idempotency keys of dropped events may take half of the limit, since no reader is told of their loss.
  */
 
-import { WeakList } from '../util/weak-list.ts'
+import { WeakList } from '../../util/weak-list.ts'
 import { hasRoom, memoryLimit } from './heap.ts'
 import { suspectsSlices } from './slices.ts'
 

@@ -8,16 +8,14 @@
  * discarded. Filters and diagnostics are user code, and may publish, read or close at any call.
  */
 
-import type { AsyncContext } from '../util/async-context.ts'
-import { callSafely } from '../util/call-safely.ts'
-import { checkVerdict } from '../util/check.ts'
-import { asyncDispose } from '../util/dispose.ts'
-import { markOpaque } from '../util/mark-opaque.ts'
-import { onAbort } from '../util/on-abort.ts'
-import { Backlog } from './backlog.ts'
-import type { CloseOptions, FrameBatches, Subscription } from './bus-like.ts'
-import type { BusMemory } from './bus-memory.ts'
-import type { Diagnostic, SubscriberStats } from './diagnostics.ts'
+import type { AsyncContext } from '../../util/async-context.ts'
+import { callSafely } from '../../util/call-safely.ts'
+import { checkVerdict } from '../../util/check.ts'
+import { asyncDispose } from '../../util/dispose.ts'
+import { markOpaque } from '../../util/mark-opaque.ts'
+import { onAbort } from '../../util/on-abort.ts'
+import type { CloseOptions, FrameBatches, Subscription } from '../api/bus-like.ts'
+import type { Diagnostic, SubscriberStats } from '../api/diagnostics.ts'
 import {
   type BacklogFigures,
   type BusEvent,
@@ -27,14 +25,17 @@ import {
   type EphemeralEvent,
   type Frame,
   type StateResyncRequired,
-} from './event.ts'
-import type { Filter } from './filter-index.ts'
+} from '../api/event.ts'
+import type { Filter } from '../api/filter-index.ts'
+import { type CheckedSubscribeOptions, checkCloseOptions } from '../api/options.ts'
+import { resyncFor } from '../api/resuming.ts'
+import type { Replay, ReplayReader } from '../retention/replay.ts'
+import type { Store } from '../retention/store.ts'
+import { Backlog } from './backlog.ts'
+import type { BusMemory } from './bus-memory.ts'
 import { HUB } from './hub-key.ts'
-import { type CheckedSubscribeOptions, checkCloseOptions } from './options.ts'
 import { type Feed, MAX_BATCH, NOTHING, Reads, type Result } from './reads.ts'
-import { type Replay, type ReplayReader, resyncFor } from './replay.ts'
 import { MAX_RUN_EVENTS, type SharedRun } from './shared-run.ts'
-import type { Store } from './store.ts'
 
 /** The hub, as far as a reader needs it. */
 export interface ReaderHub {

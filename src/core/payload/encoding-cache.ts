@@ -8,10 +8,10 @@
  * it may differ from the event, so it is serialized again.
  */
 
-import { MAX_JSON_DEPTH, MAX_STATE_DEPTH, toJson } from '../util/json-depth.ts'
-import { noteJson } from './budget.ts'
+import { MAX_JSON_DEPTH, MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'
+import { noteJson } from '../memory/budget.ts'
+import { CHARACTER_BYTES, memoryOf } from '../memory/memory-of.ts'
 import { type Members, membersOf } from './members.ts'
-import { CHARACTER_BYTES, memoryOf } from './memory-of.ts'
 
 /** A frame, which may be one that a user wrote by hand. */
 interface Envelope {

@@ -7,12 +7,12 @@
  * would let it keep alive everything published since.)
  */
 
-import { charge, type Holder } from './budget.ts'
-import { sizeOf, weightOf } from './encoding-cache.ts'
-import type { BusEvent } from './event.ts'
+import type { BusEvent } from '../api/event.ts'
+import { charge, type Holder } from '../memory/budget.ts'
+import { detachSlices } from '../memory/memory-of.ts'
+import { sizeOf, weightOf } from '../payload/encoding-cache.ts'
 import { EventAges } from './event-ages.ts'
 import { KeyIndex, ShedKeys, type SparedKeys, weightOfKey } from './key-index.ts'
-import { detachSlices } from './memory-of.ts'
 
 /** Events in neighbouring slots. A slot whose event was evicted is undefined. */
 type Chunk = (BusEvent | undefined)[]

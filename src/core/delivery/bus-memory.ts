@@ -1,11 +1,11 @@
 /* What one bus holds of the memory budget: its ring, and the events that have left the ring but not every queue and replay. */
 
-import { WeakList } from '../util/weak-list.ts'
-import { charge, type Holder, type Weighing } from './budget.ts'
-import { cacheOf, weightOf } from './encoding-cache.ts'
-import type { BusEvent } from './event.ts'
-import type { Replay } from './replay.ts'
-import type { EventRing, RingBudget, RingSpan } from './ring.ts'
+import { WeakList } from '../../util/weak-list.ts'
+import type { BusEvent } from '../api/event.ts'
+import { charge, type Holder, type Weighing } from '../memory/budget.ts'
+import { cacheOf, weightOf } from '../payload/encoding-cache.ts'
+import type { Replay } from '../retention/replay.ts'
+import type { EventRing, RingBudget, RingSpan } from '../retention/ring.ts'
 
 /** A subscription, as far as the budget needs it. */
 interface Reader {

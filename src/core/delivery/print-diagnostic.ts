@@ -1,8 +1,8 @@
 /* What a bus without `onDiagnostic` prints: failures of the application. Clients that lag or resync are told so themselves. */
 
-import { printUnhandled, quoted } from '../util/print-unhandled.ts'
-import type { BackendDiagnostic, Diagnostic } from './diagnostics.ts'
-import { remedyFor } from './draft.ts'
+import { printUnhandled, quoted } from '../../util/print-unhandled.ts'
+import type { BackendDiagnostic, Diagnostic } from '../api/diagnostics.ts'
+import { remedyFor } from '../payload/draft.ts'
 
 export function printDiagnostic(
   diagnostic: Diagnostic | BackendDiagnostic,

@@ -1,9 +1,9 @@
 /* Events that matter only now, such as typing indicators. They have no ID, and are never retained or queued. */
 
+import type { EphemeralEvent } from '../api/event.ts'
+import type { CheckedSchemas } from '../api/schemas.ts'
 import { draftOf, type Rejection, rejection } from './draft.ts'
 import { cacheJson, sizeOf, stamp } from './encoding-cache.ts'
-import type { EphemeralEvent } from './event.ts'
-import type { CheckedSchemas } from './schemas.ts'
 
 /** In UTF-8 bytes of JSON. The same on every backend, so that a program can switch between them. */
 export const MAX_EPHEMERAL_BYTES = 65_536

@@ -7,8 +7,14 @@
  * non-enumerable keys, which often lead back to an owner.
  */
 
+import {
+  INSTANCE_BYTES,
+  memoryOfKey,
+  memoryOfPrimitive,
+  noteShared,
+  OBJECT_BYTES,
+} from '../memory/memory-of.ts'
 import { isPlain } from './members.ts'
-import { INSTANCE_BYTES, memoryOfKey, memoryOfPrimitive, noteShared, OBJECT_BYTES } from './memory-of.ts'
 
 type Members = Record<string, unknown>
 
