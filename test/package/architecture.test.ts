@@ -29,6 +29,19 @@ const SIBLINGS: Record<string, string[]> = {
   postgres: ['log'],
 }
 
+/** The folders of the core, from the top. Each imports only from those after it, and the files beside them from all. */
+const CORE = ['delivery', 'retention', 'payload', 'memory', 'api']
+
+const coreFolderOf = (path: string) => /^core\/([^/]+)\//.exec(path)?.[1]
+
+function mayImport(importer: string, target: string): boolean {
+  if (layerOf(target) !== 'core') return true
+  const depthOf = (path: string) => CORE.indexOf(coreFolderOf(path) as string)
+  if (layerOf(importer) === 'core') return depthOf(target) >= depthOf(importer)
+  const isInner = ['delivery', 'retention'].includes(coreFolderOf(target) as string)
+  return !isInner || ['backends', 'bus-internals'].includes(layerOf(importer))
+}
+
 /** Packages that the build puts into the package itself, with their notice. */
 const BUNDLED = [
   'client/frames/block-parser.ts imports eventsource-parser',
@@ -55,6 +68,31 @@ describe('the source', () => {
         .map((one) => `${file.path} imports ${one.typeOnly ? 'types of ' : ''}${one.target}`)
     })
     expect(upward).toEqual([])
+  })
+
+  test('has the core in its folders, and in files of at most 450 lines', () => {
+    const core = files.filter(({ path }) => layerOf(path) === 'core')
+    const parts = new Set(core.map(({ path }) => coreFolderOf(path) ?? path))
+    expect(parts).toEqual(new Set([...CORE, 'core/bus.ts', 'core/queue.ts']))
+    expect(core.filter(({ lines }) => lines > 450).map(({ path }) => path)).toEqual([])
+  })
+
+  test('imports downwards within the core, whose delivery and retention only backends and bus-internals reach', () => {
+    const crossings = files.flatMap(({ path, imports }) =>
+      imports
+        .filter(({ local, target }) => local && !mayImport(path, target))
+        .map(({ target }) => `${path} imports ${target}`),
+    )
+    expect(crossings).toEqual([])
+  })
+
+  test.each([
+    ['server/web/answer.ts', 'core/delivery/reader.ts'],
+    ['index.ts', 'core/retention/ring.ts'],
+    ['core/retention/ring.ts', 'core/delivery/hub.ts'],
+    ['core/api/event.ts', 'core/bus.ts'],
+  ])('would not let %s import %s', (importer, target) => {
+    expect(mayImport(importer, target)).toBe(false)
   })
 
   test('takes only types from the core in the client', () => {

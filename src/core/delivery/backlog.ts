@@ -1,6 +1,6 @@
 /* The live frames that a subscriber has yet to read. Events count toward its limits, and control frames do not. */
 
-import type { BusEvent, Frame } from '../api/event.ts'
+import type { BusEvent, Frame, StateResyncRequired } from '../api/event.ts'
 import { sizeOf } from '../payload/encoding-cache.ts'
 
 /** How many slots that were read may stand in front of the head before the rest moves up. */
@@ -26,6 +26,11 @@ export class Backlog {
 
   get hasControlFrames(): boolean {
     return this.#controlFrames > 0
+  }
+
+  /** The first frame that announces a gap. */
+  get gap(): StateResyncRequired | undefined {
+    return this.hasControlFrames ? (this.find(isGap) as StateResyncRequired | undefined) : undefined
   }
 
   /** `bytes` is the event's `sizeOf`, or 0 on a bus that does not measure. */
@@ -90,11 +95,19 @@ export class Backlog {
     return true
   }
 
-  /** It must not be shared. */
   takeAll(): Frame[] {
-    const frames = this.#head === 0 ? this.#frames : this.#frames.slice(this.#head)
-    this.clear()
+    const frames = this.#head === 0 && !this.#isShared ? this.#frames : this.#frames.slice(this.#head)
+    if (this.#isShared) this.#head = this.#frames.length
+    else this.clear()
     return frames as Frame[]
+  }
+
+  /** Keeps only the control frames in front of the first event. It must not be shared. */
+  dropFromFirstEvent(): void {
+    for (const frame of this.takeAll()) {
+      if (frame.id !== undefined) break
+      this.addControlFrame(frame)
+    }
   }
 
   /** It must not be shared. */
@@ -102,4 +115,8 @@ export class Backlog {
     this.#frames = []
     this.#head = this.#controlFrames = this.bytes = 0
   }
+}
+
+export function isGap(frame: Frame): frame is StateResyncRequired {
+  return frame.type === 'state_resync_required'
 }

@@ -9,7 +9,7 @@
 
 import { callSafely } from '../../util/call-safely.ts'
 import type { BusLike, SubscribeOptions } from '../api/bus-like.ts'
-import type { BackendDiagnostic, BusStats, Diagnostic } from '../api/diagnostics.ts'
+import type { BackendDiagnostic, BusStats, Diagnostic, SubscriberStats } from '../api/diagnostics.ts'
 import { SubscriberLimitExceededError } from '../api/errors.ts'
 import type { BusEvent, ControlFrame, EphemeralEvent, Frame, StateResyncRequired } from '../api/event.ts'
 import { type CheckedBusOptions, checkSubscribeOptions } from '../api/options.ts'
@@ -24,7 +24,8 @@ import type { Store } from '../retention/store.ts'
 import { BusMemory } from './bus-memory.ts'
 import { HUB } from './hub-key.ts'
 import { printDiagnostic } from './print-diagnostic.ts'
-import { Reader, type ReaderHub } from './reader.ts'
+import { Reader } from './reader.ts'
+import type { ReaderHub } from './reader-hub.ts'
 import { Subscribers } from './subscribers.ts'
 
 /** Returns the current bus of a name, and opens it if needed. Returns undefined once the name was deleted or its bus closed. */
@@ -124,7 +125,7 @@ export class Hub implements ReaderHub {
       earliestAvailableId,
       ringEvents: lastEventId + 1 - earliestAvailableId,
       ringBytes: ring.bytes,
-      subscribers: Array.from(this.#subscribers.all, (reader) => reader.stats),
+      subscribers: Array.from(this.#subscribers.all, statsOf),
     }
   }
 
@@ -210,7 +211,7 @@ export class Hub implements ReaderHub {
 
   deliverEphemeral(event: EphemeralEvent): void {
     this.inTurn(() => {
-      for (const reader of this.#subscribers.find(event as unknown as BusEvent)) reader.offerEphemeral(event)
+      for (const intake of this.#subscribers.find(event as unknown as BusEvent)) intake.offerEphemeral(event)
     })
   }
 
@@ -376,4 +377,16 @@ export class Hub implements ReaderHub {
     }
     this.#isBusy = false
   }
+}
+
+function statsOf({
+  queued,
+  queuedBytes,
+  lastDeliveredId,
+  isReplaying,
+  checkedOptions,
+}: Reader): SubscriberStats {
+  const { label, maxSize } = checkedOptions
+  const stats = { queued, queuedBytes, maxQueued: maxSize, lastDeliveredId, replaying: isReplaying }
+  return label === undefined ? stats : { ...stats, label }
 }

@@ -1,6 +1,9 @@
 /* The reads of an async iterator: they are answered in order, at once or when there is a value. */
 
+import { asyncDispose } from '../../util/dispose.ts'
 import { runSoon } from '../../util/run-soon.ts'
+import type { FrameBatches, Subscription } from '../api/bus-like.ts'
+import type { Frame } from '../api/event.ts'
 
 export const NOTHING: unique symbol = /* @__PURE__ */ Symbol('nothing')
 export const MAX_BATCH = 256
@@ -126,4 +129,15 @@ export class Reads<T> {
     }
     return batch.length > 0 ? batch : NOTHING
   }
+}
+
+export function batchesOf(source: Subscription & { nextBatch(): Promise<Result<Frame[]>> }): FrameBatches {
+  const batches: FrameBatches = {
+    next: () => source.nextBatch(),
+    return: (value?: unknown) => source.return(value) as Promise<never>,
+    throw: (error?: unknown) => source.throw(error) as Promise<never>,
+    [Symbol.asyncIterator]: () => source[Symbol.asyncIterator]() && batches,
+    [asyncDispose]: () => source[asyncDispose](),
+  }
+  return batches
 }

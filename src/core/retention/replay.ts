@@ -13,14 +13,16 @@ import type { EventRing, RingSpan, RingView } from './ring.ts'
 export interface ReplayReader {
   readonly checkedOptions: CheckedSubscribeOptions
   epoch: string
-  readonly isHeld: boolean
-  passes(event: BusEvent): boolean
+  readonly intake: {
+    readonly isHeld: boolean
+    /** It gets no live events until `startAfter`, since its cursor may be ahead of them. */
+    hold(): void
+    passes(event: BusEvent): boolean
+  }
   /** Called with each gap that the replay finds, except for one that was passed to `begin`. */
   announceGap(resync: StateResyncRequired): void
-  /** It gets no live events until `place` says from where on, since its cursor may be ahead of them. */
-  hold(): void
   /** Its replay begins after `cursor`. If it was held, it is live from the event after `head`. */
-  place(cursor: number, head: number): void
+  startAfter(cursor: number, head: number): void
   /** A replay that was waiting has something ready, or is over. */
   wake(): void
   close(options: { drain: false }): void
@@ -125,7 +127,7 @@ export abstract class Replay {
         this.position = event.id
         return loss
       }
-      const passed = !hasFilter || withheld !== undefined || this.reader.passes(event)
+      const passed = !hasFilter || withheld !== undefined || this.reader.intake.passes(event)
       // The filter is user code, and may have ended the subscription or trimmed the bus. Then this event was not delivered.
       if (this.done) break
       if (hasFilter && this.trimmedId() >= event.id) continue

@@ -6,9 +6,9 @@
  */
 
 import type { BusHub } from '../../bus-internals/hub-of.ts'
+import { hasRoomFor } from '../../bus-internals/queued-events.ts'
 import type { Subscription } from '../../core/api/bus-like.ts'
 import type { BusEvent, Frame } from '../../core/api/event.ts'
-import type { Reader } from '../../core/delivery/reader.ts'
 import { sizeOf } from '../../core/payload/encoding-cache.ts'
 import { runSoon } from '../../util/run-soon.ts'
 
@@ -34,7 +34,7 @@ export class DeferredReads {
 
   /** Whether the event that is being delivered, and the following ones, may stay unread. */
   allows(subscription: Subscription): boolean {
-    if (!(subscription as Partial<Reader>).hasRoomFor?.(MAX_EVENTS, MAX_BYTES)) return false
+    if (!hasRoomFor(subscription, MAX_EVENTS, MAX_BYTES)) return false
     this.#wasAsked = true
     this.#stopCounting ??= this.#hub.onEvent((frame) => this.#count(frame))
     return this.#events > 0 && this.#bytes <= MAX_BYTES

@@ -21,6 +21,7 @@ export interface SourceFile {
   readonly path: string
   /** The entry or the layer that the file belongs to: its folder, and `root` for the root entry. */
   readonly unit: string
+  readonly lines: number
   readonly imports: readonly Import[]
   /** Names that are used and not written as a property: `process` in `process.pid`, but not in `job.process`. */
   readonly freeNames: ReadonlySet<string>
@@ -77,7 +78,14 @@ function readSource(path: string): SourceFile {
   }
 
   visit(tree)
-  return { path, unit: unitOf(path), imports, freeNames, instanceOf }
+  return {
+    path,
+    unit: unitOf(path),
+    lines: text.trimEnd().split('\n').length,
+    imports,
+    freeNames,
+    instanceOf,
+  }
 }
 
 /** Layers that have a folder for each of their parts. */

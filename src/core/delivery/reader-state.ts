@@ -1,0 +1,19 @@
+import type { ClientEvicted } from '../api/event.ts'
+import type { SharedRun } from './shared-run.ts'
+
+/** Why the reader fell behind, and how full its backlog was. A release by the memory budget counts as an overflow of bytes. */
+export type Overflow = Omit<ClientEvicted['data'], 'droppedAfter'>
+
+/** What happens to a reader's new events. In any state, it may have a replay to read first, and may be closed. */
+export type ReaderState =
+  /** The hub offers each one. A reader starts here, and each other state leads back here. */
+  | { readonly name: 'live' }
+  /** Like `live`, but faster in a crowd: the backlog is a view of the run. Ends when the run does, or a read finds nothing. */
+  | { readonly name: 'shared'; readonly run: SharedRun; readonly place: number }
+  /** They are ignored until a shared log has checked the cursor, which may be ahead of them. The replay then includes them. */
+  | { readonly name: 'held' }
+  /** They stay in the store, since the backlog was full or released. Ends when the backlog is read, and their replay opens. */
+  | { readonly name: 'behind'; readonly overflow: Overflow }
+
+export const LIVE: ReaderState = { name: 'live' }
+export const HELD: ReaderState = { name: 'held' }
