@@ -15,7 +15,7 @@ const LAYERS: Record<string, string[]> = {
   server: [...FOUNDATION, 'bus-internals', 'wire', 'extensions'],
   backends: [...FOUNDATION, 'bus-internals', 'extensions'],
   integrations: [...FOUNDATION, 'bus-internals', 'wire', 'client', 'server'],
-  testing: [...FOUNDATION, 'client', 'extensions', 'server'],
+  testing: [...FOUNDATION, 'bus-internals', 'client', 'extensions', 'server'],
   root: [...FOUNDATION, 'extensions'],
 }
 

@@ -7,7 +7,6 @@ import type { LogTail } from './tail.ts'
 
 /** A shared log as the store of a hub. Its ring has only the newest events, and its epoch can change. */
 export class LogStore implements Store {
-  readonly isInBudget = true
   readonly maxAgeMs: number
   readonly backend: Backend
   readonly #tail: LogTail

@@ -5,10 +5,10 @@ import type { BusEvent } from '../api/event.ts'
 import { charge, type Holder, type Weighing } from '../memory/budget.ts'
 import { cacheOf, weightOf } from '../payload/encoding-cache.ts'
 import type { Replay } from '../retention/replay.ts'
-import type { EventRing, RingBudget, RingSpan } from '../retention/ring.ts'
+import type { EventRing, RingSpan } from '../retention/ring.ts'
 
 /** A subscription, as far as the budget needs it. */
-interface Reader {
+interface WeighedReader {
   readonly hasUnread: boolean
   /** Its unread replays. */
   readonly replays: readonly Replay[]
@@ -18,8 +18,8 @@ interface Reader {
 }
 
 /** What one reader holds that has left the ring. */
-interface Backlog {
-  readonly reader: Reader
+interface Holding {
+  readonly reader: WeighedReader
   readonly queuedBytes: number
   readonly spans: RingSpan[]
 }
@@ -32,12 +32,13 @@ const CLOSED_READER_BYTES = 1000
 /** Its ring keeps it alive, and may outlive the bus. So it must not refer to a bus without subscribers. */
 export class BusMemory implements Holder {
   usedAt: number | undefined
+  /** False if the user has chosen a byte limit that takes the place of the budget for the ring. */
+  coversRing = true
+  /** Called with the ring that replaces the present one. */
+  onRing: ((ring: EventRing) => void) | undefined
   #ring: EventRing
-  #subscribers: ReadonlySet<Reader> = new Set()
-  #closed: WeakList<Reader> | undefined
-  #coversRing = true
-  #budget: RingBudget | undefined
-  #leaveBudget: (() => void) | undefined
+  #subscribers: ReadonlySet<WeighedReader> = new Set()
+  #closed: WeakList<WeighedReader> | undefined
 
   private constructor(ring: EventRing) {
     this.#ring = ring
@@ -45,30 +46,16 @@ export class BusMemory implements Holder {
   }
 
   /** A ring that a registry has kept is in the budget already. */
-  static of(ring: EventRing, subscribers: ReadonlySet<Reader>, coversRing: boolean): BusMemory {
+  static of(ring: EventRing, subscribers: ReadonlySet<WeighedReader>): BusMemory {
     const memory = ring.holder instanceof BusMemory ? ring.holder : new BusMemory(ring)
     memory.#subscribers = subscribers
-    memory.#coversRing = coversRing
     return memory
   }
 
-  /** False if the user has chosen a byte limit for the ring. */
-  coverRing(isCovered: boolean): void {
-    this.#coversRing = isCovered
-  }
-
-  /** Counts the ring toward the limit of a registry, unless it counts toward one already. */
-  join(budget: RingBudget): void {
-    this.#budget ??= budget
-    this.#leaveBudget ??= budget.add(this.#ring)
-  }
-
-  /** The new ring takes the place of the old one in both budgets. */
   setRing(ring: EventRing): void {
-    this.#leaveBudget?.()
     this.#ring = ring
     ring.holder = this
-    this.#leaveBudget = this.#budget?.add(ring)
+    this.onRing?.(ring)
   }
 
   get hasKeys(): boolean {
@@ -85,7 +72,7 @@ export class BusMemory implements Holder {
   }
 
   /** A subscription that has closed keeps its backlog until that is read. */
-  addClosed(reader: Reader): void {
+  addClosed(reader: WeighedReader): void {
     if (this.usedAt === undefined) return
     this.#closed ??= new WeakList()
     this.#closed.add(reader)
@@ -93,12 +80,12 @@ export class BusMemory implements Holder {
   }
 
   weigh(): Weighing | undefined {
-    const { backlogs, backlogBytes } = this.#weighBacklogs()
-    const bytes = backlogBytes + (this.#coversRing ? this.#ring.weightWithKeys : 0)
-    if (bytes + backlogs.length === 0) return undefined
+    const { holdings, heldBytes } = this.#weighHoldings()
+    const bytes = heldBytes + (this.coversRing ? this.#ring.weightWithKeys : 0)
+    if (bytes + holdings.length === 0) return undefined
     return {
       bytes,
-      shed: (share) => (backlogBytes < share ? this.#shedRing(share) : this.#release(backlogs, backlogBytes)),
+      shed: (share) => (heldBytes < share ? this.#shedRing(share) : this.#release(holdings, heldBytes)),
     }
   }
 
@@ -108,17 +95,17 @@ export class BusMemory implements Holder {
     while (ring.weightWithKeys > left && ring.size > 0) ring.shedOldest()
   }
 
-  /** Releases the backlogs above the average. A few small events that wait for a filtered subscriber stay. */
-  #release(backlogs: readonly Backlog[], totalBytes: number): void {
-    for (const { reader, queuedBytes, spans } of backlogs) {
-      if ((queuedBytes + this.#weighSpans(spans)) * backlogs.length < totalBytes) continue
+  /** Releases the holdings above the average. A few small events that wait for a filtered subscriber stay. */
+  #release(holdings: readonly Holding[], totalBytes: number): void {
+    for (const { reader, queuedBytes, spans } of holdings) {
+      if ((queuedBytes + this.#weighSpans(spans)) * holdings.length < totalBytes) continue
       for (const replay of reader.replays) replay.release()
       if (queuedBytes > 0) reader.releaseBacklog()
     }
   }
 
   /** The total counts once what several readers hold. */
-  #weighBacklogs(): { backlogs: Backlog[]; backlogBytes: number } {
+  #weighHoldings(): { holdings: Holding[]; heldBytes: number } {
     const { firstIdInMemory } = this.#ring
     const tally = ++tallies
     const sums = { reader: 0, all: 0 }
@@ -132,15 +119,15 @@ export class BusMemory implements Holder {
       cache.tally = tally
       return true
     }
-    const backlogs = this.#readersWithBacklog().map((reader) => {
+    const holdings = this.#readersWithBacklog().map((reader) => {
       sums.reader = 0
       reader.visitBacklog(count)
       return { reader, queuedBytes: sums.reader, spans: reader.replays.map(({ span }) => span) }
     })
-    return { backlogs, backlogBytes: sums.all + this.#weighSpans(backlogs.flatMap(({ spans }) => spans)) }
+    return { holdings, heldBytes: sums.all + this.#weighSpans(holdings.flatMap(({ spans }) => spans)) }
   }
 
-  #readersWithBacklog(): Reader[] {
+  #readersWithBacklog(): WeighedReader[] {
     const closed = this.#closed?.values() ?? []
     for (const reader of closed) if (!reader.hasUnread) this.#closed?.delete(reader)
     return [...this.#subscribers, ...closed].filter((reader) => reader.hasUnread)

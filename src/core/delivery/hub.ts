@@ -19,7 +19,6 @@ import { cacheOf, type EncodingCache } from '../payload/encoding-cache.ts'
 import { ephemeralOf } from '../payload/ephemeral.ts'
 import { idempotencyKeyOf } from '../payload/idempotency-key.ts'
 import type { InFlight } from '../retention/backend.ts'
-import type { RingBudget } from '../retention/ring.ts'
 import type { Store } from '../retention/store.ts'
 import { BusMemory } from './bus-memory.ts'
 import { HUB } from './hub-key.ts'
@@ -35,12 +34,22 @@ export type Write = 'publish' | 'publishEphemeral' | 'end'
 
 type HubOptions = Omit<CheckedBusOptions, 'epoch' | 'startAfterId'>
 type AnyDiagnostic = Diagnostic | BackendDiagnostic
-type DiagnosticHandler = (diagnostic: AnyDiagnostic) => unknown
+export type DiagnosticHandler = (diagnostic: AnyDiagnostic) => unknown
 type Admitted = { readonly draft: Draft; readonly key: string | undefined }
 
 export class Hub implements ReaderHub {
   readonly store: Store
   readonly memory: BusMemory
+  /** The bus's own `onDiagnostic`, then those of its registries. */
+  handlers: readonly DiagnosticHandler[]
+  /** The diagnostic that the handlers are being called with. */
+  reporting: AnyDiagnostic | undefined
+  /** Whether the first `close` came before the end, or dropped unread events. */
+  wasInterrupted: boolean | undefined
+  /** The name of the bus in its first registry, for printed messages. */
+  name: string | undefined
+  /** Where late writes go, until the next `close`. Its registry sets it. */
+  successor: Successor | undefined
   /** Called when an `EventBus` ends. Its registry sets it. */
   onEnd: (() => void) | undefined
   /** Takes the writes to an `EventBus` that has ended, and returns their result. Its registry sets it. */
@@ -52,25 +61,20 @@ export class Hub implements ReaderHub {
   readonly #useListeners = new Set<(isSubscribed: boolean) => void>()
   readonly #eventListeners = new Set<(frame: BusEvent | StateResyncRequired) => void>()
   #passiveListeners = 0
-  #handlers: readonly DiagnosticHandler[]
   #fannedOutId = 0
   #ended = false
   #closed = false
   #isDiscarded = false
-  #wasInterrupted: boolean | undefined
-  #name: string | undefined
-  #successor: Successor | undefined
-  #reporting: AnyDiagnostic | undefined
   /** Tasks that run when the present one is over. */
   #tasks: (() => void)[] = []
   #isBusy = false
 
   constructor(bus: object, options: HubOptions, store: Store) {
     this.store = store
-    this.memory = BusMemory.of(store.ring, this.#subscribers.all, store.isInBudget)
+    this.memory = BusMemory.of(store.ring, this.#subscribers.all)
     this.#options = options
     // The options of a bus with a backend declare a handler that takes its diagnostics too.
-    this.#handlers = options.onDiagnostic ? [options.onDiagnostic as DiagnosticHandler] : []
+    this.handlers = options.onDiagnostic ? [options.onDiagnostic as DiagnosticHandler] : []
     // Not a class member, which would put internal types into the public declarations.
     Object.defineProperty(bus, HUB, { value: this, configurable: true })
   }
@@ -103,16 +107,6 @@ export class Hub implements ReaderHub {
   /** The part of the backend that a wrapper may use too. */
   get inFlight(): InFlight | undefined {
     return this.store.backend
-  }
-
-  /** What a write to a closed bus needs to know. `reporting` is the diagnostic that the handlers are being called with. */
-  get state() {
-    return {
-      name: this.#name,
-      successor: this.#successor,
-      wasInterrupted: this.#wasInterrupted,
-      reporting: this.#reporting,
-    }
   }
 
   /** The part of `stats()` that is the same on every bus. */
@@ -244,10 +238,10 @@ export class Hub implements ReaderHub {
   /** Passes a diagnostic to the handlers, after the fan-out under way. Without any it is printed, unless `isHandled`. */
   report(diagnostic: AnyDiagnostic, isHandled = false): void {
     this.inTurn(() => {
-      if (this.#handlers.length === 0 && !isHandled) printDiagnostic(diagnostic, this.#name)
-      this.#reporting = diagnostic
-      for (const handler of this.#handlers) callSafely(() => handler(diagnostic), 'onDiagnostic')
-      this.#reporting = undefined
+      if (this.handlers.length === 0 && !isHandled) printDiagnostic(diagnostic, this.name)
+      this.reporting = diagnostic
+      for (const handler of this.handlers) callSafely(() => handler(diagnostic), 'onDiagnostic')
+      this.reporting = undefined
     })
   }
 
@@ -272,12 +266,12 @@ export class Hub implements ReaderHub {
   }
 
   close(drain: boolean): void {
-    this.#successor = this.onLateWrite = undefined
+    this.successor = this.onLateWrite = undefined
     // Nothing is left to close, and nothing is to be dropped.
     if (drain && this.#closed) return
     const hadEnded = drain && this.#ended
     this.#ended = this.#closed = true
-    this.#wasInterrupted ??= !hadEnded
+    this.wasInterrupted ??= !hadEnded
     // Before backlogs are discarded, since streams may have deferred their reads.
     for (const listener of this.#closeListeners) listener(hadEnded)
     this.#isDiscarded ||= !drain
@@ -285,12 +279,7 @@ export class Hub implements ReaderHub {
     this.end()
   }
 
-  /** The next publish is late on purpose, so a closed bus must not warn of it. */
-  expectLatePublish(): void {
-    this.#wasInterrupted = false
-  }
-
-  // Listeners and registries.
+  // Listeners.
 
   /**
    * Calls back when the bus closes. `hadEnded` means that it ended first, so reading to the end yields all its events.
@@ -328,23 +317,6 @@ export class Hub implements ReaderHub {
       if (this.#eventListeners.delete(callback) && mode === 'passive') this.#passiveListeners--
       this.#noteReaders()
     }
-  }
-
-  /** Tells the bus its name in a registry, whose handler gets its diagnostics too, and whose limit decides `isInBudget`. */
-  register(name: string, onDiagnostic: DiagnosticHandler | undefined, isInBudget: boolean): void {
-    this.#name ??= name
-    this.memory.coverRing(isInBudget)
-    if (onDiagnostic) this.#handlers = [...this.#handlers, onDiagnostic]
-  }
-
-  /** Counts the events in memory toward a registry's limit, unless they count toward one already. */
-  joinBudget(budget: RingBudget): void {
-    this.memory.join(budget)
-  }
-
-  /** For a bus that its registry has closed for idleness. Another `close` ends that. */
-  forwardTo(successor: Successor): void {
-    this.#successor = successor
   }
 
   #fanOut(event: BusEvent, bytes: number): void {

@@ -27,10 +27,6 @@ export type RingSpan = readonly [from: number, to: number]
 const CHARGE_STEP = 4096
 /** No more than about this weight is detached at once, which bounds the pause. */
 const MAX_DETACHED = 2 ** 20
-/** In a quiet room. More would give each event that has the text so far its own copy. */
-const MAX_DETACHED_WHEN_QUIET = 2 ** 15
-/** V8 hashes a longer string by its length alone, so detaching many would take quadratic time. */
-const MAX_TAIL_LENGTH = 16_383
 
 interface RingOptions {
   readonly ringSize: number
@@ -63,7 +59,8 @@ export class EventRing {
   trimmedId = 0
   /** Set if storage has the events too. Those that a budget drops from memory then stay retained. */
   archive: RingArchive | undefined
-  #sparesNewest: (() => boolean) | undefined
+  /** If it holds when an event is appended, that event does not count toward the byte limit until the next `append` or `fit`. */
+  sparesNewest: (() => boolean) | undefined
   readonly #ages: EventAges | undefined
   /** Created with the first idempotency key. */
   #keys: KeyIndex | undefined
@@ -163,7 +160,7 @@ export class EventRing {
     const weight = weightOf(event)
     this.#totalWeight += weight
     if (this.#ringSize === 0) {
-      this.#charge(weight)
+      this.charge(weight)
       return this.earliestId
     }
     if (this.#nextSlot === this.#openEnd) this.#openNextChunk()
@@ -176,7 +173,7 @@ export class EventRing {
     this.weight += weight
     const { archive } = this
     if (archive && this.size + archive.size > this.#ringSize) archive.dropOldest()
-    this.#fit(this.#sparesNewest?.() ? bytes : 0)
+    this.fit(this.sparesNewest?.() ? bytes : 0)
     this.#ages?.note(storedAt)
     const { earliestId } = this
     if (key !== undefined) {
@@ -186,11 +183,12 @@ export class EventRing {
     this.#keys?.deleteBefore(earliestId)
     this.#shedKeys?.deleteBefore(event.id + 1 - this.#ringSize)
     watcher?.(bytes)
-    this.#charge(key === undefined ? weight : weight + weightOfKey(key))
+    this.charge(key === undefined ? weight : weight + weightOfKey(key))
     return earliestId
   }
 
-  #charge(weight: number): void {
+  /** Tells the memory budget that the ring has grown. */
+  charge(weight: number): void {
     const uncharged = this.#unchargedWeight + weight
     this.#unchargedWeight = uncharged < CHARGE_STEP ? uncharged : 0
     if (uncharged >= CHARGE_STEP && this.holder) charge(this.holder, uncharged)
@@ -201,18 +199,8 @@ export class EventRing {
     if (this.bytes > 0) this.bytes -= sizeOf(event)
   }
 
-  /** If the condition holds when an event is appended, that event does not count toward the byte limit until the next one is. */
-  spareNewestWhile(condition: () => boolean): void {
-    this.#sparesNewest = condition
-  }
-
-  /** Counts an event that was spared toward the byte limit now. */
-  enforceByteLimit(): void {
-    this.#fit(0)
-  }
-
   /** Deletes the oldest events until the rest exceed the byte limit by at most `extraBytes`. */
-  #fit(extraBytes: number): void {
+  fit(extraBytes: number): void {
     while (this.bytes + (this.archive?.bytes ?? 0) > this.#maxBytes + extraBytes) this.#deleteOldest()
   }
 
@@ -224,18 +212,11 @@ export class EventRing {
 
   /** Frees the strings that the events since the last call have short slices of. */
   detachSlices(): void {
-    this.#detachNewest(this.lastId - this.#detachedId, MAX_DETACHED)
+    this.detachNewest(this.lastId - this.#detachedId, MAX_DETACHED)
   }
 
-  /** For a ring that a registry keeps: detaches its last events, also the long tail of an output. Returns their weight. */
-  detachWhenQuiet(): number {
-    const weight = this.#detachNewest(this.size, MAX_DETACHED_WHEN_QUIET, MAX_TAIL_LENGTH)
-    // A concatenation takes real memory only now.
-    this.#charge(weight)
-    return weight
-  }
-
-  #detachNewest(count: number, maxWeight: number, maxLength?: number): number {
+  /** Detaches the strings of up to `maxLength` characters in the newest events. Returns the weight of those events. */
+  detachNewest(count: number, maxWeight: number, maxLength?: number): number {
     this.#detachedId = this.lastId
     let total = 0
     for (let age = 1; age <= Math.min(count, this.size) && total < maxWeight; age++) {
@@ -381,10 +362,4 @@ export interface RingArchive {
   dropOldest(): void
   read(afterId: number): BusEvent[]
   events(afterId: number, toId: number): Iterable<BusEvent>
-}
-
-/** A memory limit that several rings share. It may drop their oldest events at any time. */
-export interface RingBudget {
-  /** The returned function takes the ring out of the budget again. */
-  add(ring: EventRing): () => void
 }

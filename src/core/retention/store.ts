@@ -10,8 +10,6 @@ import { EventRing } from './ring.ts'
 export interface Store extends RetainedRange {
   /** The events in memory. A budget may drop the oldest at any time, and a shared log replaces the ring after a gap. */
   readonly ring: EventRing
-  /** Whether the memory budget covers the ring, unless a registry decides that. */
-  readonly isInBudget: boolean
   /** The bus's option, or `Infinity`. */
   readonly maxAgeMs: number
   readonly backend?: Backend
@@ -33,13 +31,11 @@ export interface StoreOption {
 export class MemoryStore implements Store {
   readonly epoch: string
   readonly maxAgeMs: number
-  readonly isInBudget: boolean
   readonly ring: EventRing
 
-  constructor(options: CheckedBusOptions, isInBudget: boolean, ring: EventRing = new EventRing(options)) {
+  constructor(options: CheckedBusOptions, ring: EventRing = new EventRing(options)) {
     this.epoch = options.epoch
     this.maxAgeMs = options.maxAgeMs
-    this.isInBudget = isInBudget
     this.ring = ring
   }
 

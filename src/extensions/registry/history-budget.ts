@@ -6,7 +6,7 @@
  * head, and filtered out when they outnumber the others. An event therefore costs amortized O(1), however many rings there are.
  */
 
-import type { EventRing, RingBudget } from '../../core/retention/ring.ts'
+import type { KeptRing } from '../../bus-internals/registered-bus.ts'
 import { createFinalizer, type Weak, weakly } from '../../util/weak.ts'
 
 /** An event is retained as its object and as its JSON, which are about the same size. */
@@ -19,14 +19,14 @@ const MIN_STALE_ENTRIES = 1024
 /** What one ring is charged for. */
 interface Account {
   /** Weak, so that a bus that its registry has released can be collected with its events. */
-  readonly ring: Weak<EventRing>
+  readonly ring: Weak<KeptRing>
   events: number
   bytes: number
   /** Its entries in the queue. Those beyond `events` are stale. */
   entries: number
 }
 
-export class HistoryBudget implements RingBudget {
+export class HistoryBudget {
   /** The estimated memory of all retained events. */
   bytes = 0
   readonly #maxBytes: number
@@ -40,7 +40,7 @@ export class HistoryBudget implements RingBudget {
   }
 
   /** Charges for a ring from now on. The events that it has count as new. The returned function ends that. */
-  add(ring: EventRing): () => void {
+  add(ring: KeptRing): () => void {
     const account: Account = { ring: weakly(ring), events: 0, bytes: 0, entries: 0 }
     this.#finalizer?.register(ring, account)
     const stopWatching = ring.watch((appendedBytes) => {
@@ -56,7 +56,7 @@ export class HistoryBudget implements RingBudget {
     }
   }
 
-  #update(account: Account, ring: EventRing, newEvents: number): void {
+  #update(account: Account, ring: KeptRing, newEvents: number): void {
     this.#charge(account, ring)
     account.entries += newEvents
     for (let count = 0; count < newEvents; count++) this.#queue.push(account)
@@ -65,7 +65,7 @@ export class HistoryBudget implements RingBudget {
   }
 
   /** Makes an account agree with its ring, or with none. */
-  #charge(account: Account, ring: EventRing | undefined): void {
+  #charge(account: Account, ring: KeptRing | undefined): void {
     const events = ring?.size ?? 0
     const bytes = memoryOf(events, ring?.bytes ?? 0)
     this.#events += events - account.events

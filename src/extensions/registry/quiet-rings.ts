@@ -1,14 +1,18 @@
 /* Detaches the slices in the rings of quiet rooms, a few in each turn of the event loop, since thousands may go quiet together. */
 
-import type { EventRing } from '../../core/retention/ring.ts'
+import type { KeptRing } from '../../bus-internals/registered-bus.ts'
 import { afterTurn } from '../../util/after-turn.ts'
 
 /** Events of this weight take a few milliseconds. */
 const WEIGHT_PER_TURN = 2 ** 20
+/** More would give each event that has the text so far its own copy. */
+const WEIGHT_PER_RING = 2 ** 15
+/** Enough for the long tail of an output. V8 hashes a longer string by its length alone, so detaching many would take quadratic time. */
+const MAX_TAIL_LENGTH = 16_383
 
-const waiting = /* @__PURE__ */ new Set<EventRing>()
+const waiting = /* @__PURE__ */ new Set<KeptRing>()
 
-export function detachSoon(ring: EventRing): void {
+export function detachSoon(ring: KeptRing): void {
   waiting.add(ring)
   afterTurn(detachSome)
 }
@@ -18,7 +22,10 @@ function detachSome(): void {
   for (const ring of waiting) {
     if (weight >= WEIGHT_PER_TURN) break
     waiting.delete(ring)
-    weight += ring.detachWhenQuiet()
+    const detached = ring.detachNewest(ring.size, WEIGHT_PER_RING, MAX_TAIL_LENGTH)
+    // A concatenation takes real memory only now.
+    ring.charge(detached)
+    weight += detached
   }
   if (waiting.size > 0) afterTurn(detachSome)
 }

@@ -1,11 +1,12 @@
 /* Adds up the statistics of a registry's buses. */
 
+import type { KeptRing } from '../../bus-internals/registered-bus.ts'
 import type { BusLike } from '../../core/api/bus-like.ts'
 import type { BusStats } from '../../core/api/diagnostics.ts'
-import type { RingUsage } from '../../core/retention/ring.ts'
 
 const COUNTERS = ['published', 'received', 'rejected', 'refused', 'evicted', 'warned', 'resyncs'] as const
 
+export type RingUsage = ReturnType<KeptRing['usage']>
 type Counters = Record<(typeof COUNTERS)[number], number>
 
 /**
