@@ -156,7 +156,8 @@ export async function storeStates({ backend, url, rooms, stateBytes }) {
   async function store(key) {
     const bus = await open(key, { ringSize: 5000 })
     const { id } = await bus.publish({ type: 'said' })
-    await bus.saveState('board', { data: stateOf(key, stateBytes), lastEventId: id, epoch: bus.epoch })
+    const load = () => ({ data: stateOf(key, stateBytes), lastEventId: id })
+    await createProjection(bus, { initial: '', reduce: (state) => state, storeAs: 'board', load }).ready
     await bus.close()
   }
   for (let at = 0; at < rooms; at += 100)

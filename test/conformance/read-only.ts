@@ -3,6 +3,7 @@ import { createProjection } from '../../src/extensions/state/index.ts'
 import { readHistory } from '../../src/index.ts'
 import { range } from '../support/bus/frames.ts'
 import { Follower, last, publish, publishTogether, replayedIds } from '../support/log/shared-bus.ts'
+import { loadState, saveState } from '../support/log/states.ts'
 import { until } from '../support/until.ts'
 import type { StartSite } from './site.ts'
 import { pagedIds } from './world.ts'
@@ -65,13 +66,13 @@ export function readOnly(start: StartSite): void {
       const { bus: writer } = await site.node()
       await publish(writer, 3)
       const stored = { data: 200, lastEventId: 2, epoch: writer.epoch }
-      await writer.saveState('count', stored)
+      await saveState(writer, 'count', stored)
       const { bus, reports } = await site.node(READ_ONLY)
       const projection = createProjection(bus, { initial: 0, reduce: (count) => count + 1, storeAs: 'count' })
       await projection.ready
       expect(projection.value).toBe(201)
       await bus.close()
-      expect(await writer.loadState('count')).toEqual(stored)
+      expect(await loadState(writer, 'count')).toEqual(stored)
       expect(reports).toEqual([])
     })
 

@@ -3,6 +3,7 @@ import { createProjection } from '../../src/extensions/state/index.ts'
 import { readHistory } from '../../src/index.ts'
 import { complete, range } from '../support/bus/frames.ts'
 import { publish } from '../support/log/shared-bus.ts'
+import { loadState, saveState } from '../support/log/states.ts'
 import { until } from '../support/until.ts'
 import { pairOn, type StartSite } from './site.ts'
 import { gap, pagedIds, read } from './world.ts'
@@ -16,7 +17,7 @@ export function retention(start: StartSite): void {
       const site = await start()
       const [a, b] = await pairOn(site)
       await publish(a.bus, 1)
-      await a.bus.saveState('count', { data: 1, lastEventId: 1, epoch: a.bus.epoch })
+      await saveState(a.bus, 'count', { data: 1, lastEventId: 1, epoch: a.bus.epoch })
       const projection = createProjection(b.bus, count)
       await projection.ready
       await publish(a.bus, 2)
@@ -35,9 +36,9 @@ export function retention(start: StartSite): void {
       const { bus } = await (await start()).node()
       await publish(bus, 5)
       const stateAt = (lastEventId: number) => ({ data: 'secret', lastEventId, epoch: bus.epoch })
-      for (const id of [2, 3, 4]) await bus.saveState(`at :\n${id}`, stateAt(id))
+      for (const id of [2, 3, 4]) await saveState(bus, `at :\n${id}`, stateAt(id))
       await bus.trim(3, { force: true })
-      const states = await Promise.all([2, 3, 4].map((id) => bus.loadState(`at :\n${id}`)))
+      const states = await Promise.all([2, 3, 4].map((id) => loadState(bus, `at :\n${id}`)))
       expect(states).toEqual([null, stateAt(3), stateAt(4)])
     })
 

@@ -1,4 +1,5 @@
 import { afterAll, describe } from 'vitest'
+import { keepState } from '../support/log/states.ts'
 import { TestFile } from '../support/sqlite/bus.ts'
 import { SQLITE_LIBRARY } from '../support/sqlite/database.ts'
 import { describeBus } from './suite.ts'
@@ -26,7 +27,7 @@ describe(`with ${SQLITE_LIBRARY}`, () => {
         key,
         reopen,
         overwriteState: (name, json, lastEventId) =>
-          bus.keepState(name, () => ({ json, lastEventId })).forget(),
+          keepState(bus, name, () => ({ json, lastEventId })).forget(),
         close: async () => bus.close({ drain: false }),
       }
     },

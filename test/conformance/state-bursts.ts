@@ -3,6 +3,7 @@ import type { LogBus } from '../../src/backends/log/index.ts'
 import { createProjection, type ProjectionOptions } from '../../src/extensions/state/index.ts'
 import { range } from '../support/bus/frames.ts'
 import { publish, publishTogether, replayedIds } from '../support/log/shared-bus.ts'
+import { loadState, saveState } from '../support/log/states.ts'
 import { until, untilAsync } from '../support/until.ts'
 import { fakeClock, type Start } from './bursts.ts'
 
@@ -36,7 +37,7 @@ export function describeStateBursts(name: string, start: Start): void {
     it('continues from the spare entries, then from those events, while subscribers get only the ring', async () => {
       const { bus } = await (await start())(SMALL)
       await publishTogether(bus, 900)
-      await bus.saveState('ids', { data: [1, 2], lastEventId: 2, epoch: bus.epoch })
+      await saveState(bus, 'ids', { data: [1, 2], lastEventId: 2, epoch: bus.epoch })
       const load = vi.fn(() => null)
       const [ids] = await Promise.all([readyIdsOn(bus, load), publishTogether(bus, 100)])
       expect(ids).toEqual(range(1, ids.length))
@@ -66,7 +67,7 @@ export function describeStateBursts(name: string, start: Start): void {
         if (phase === 'is ready') await projection.ready
         await Promise.all([publishTogether(bus, 2500), bus.close()])
         expect(projection.value).toEqual(range(1, 2500))
-        expect(await (await open(SMALL)).bus.loadState('ids')).toMatchObject({ data: range(1, 2500) })
+        expect(await loadState((await open(SMALL)).bus, 'ids')).toMatchObject({ data: range(1, 2500) })
       },
     )
 
@@ -85,9 +86,9 @@ export function describeStateBursts(name: string, start: Start): void {
       fakeClock()
       await idsOn(bus).ready
       await publishTogether(bus, count - 1)
-      expect(await bus.loadState('ids')).toBeNull()
+      expect(await loadState(bus, 'ids')).toBeNull()
       await publish(bus, 1)
-      await untilAsync(async () => (await bus.loadState('ids'))?.lastEventId === count, 'the save')
+      await untilAsync(async () => (await loadState(bus, 'ids'))?.lastEventId === count, 'the save')
     })
 
     it('is saved without its timer after a replay of half of the log', async () => {
@@ -95,7 +96,7 @@ export function describeStateBursts(name: string, start: Start): void {
       await publishTogether(bus, 505)
       fakeClock()
       await idsOn(bus).ready
-      await untilAsync(async () => (await bus.loadState('ids'))?.lastEventId === 505, 'the save')
+      await untilAsync(async () => (await loadState(bus, 'ids'))?.lastEventId === 505, 'the save')
     })
   })
 }

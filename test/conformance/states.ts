@@ -3,6 +3,7 @@ import { createProjection } from '../../src/extensions/state/index.ts'
 import { range } from '../support/bus/frames.ts'
 import { Watched } from '../support/garbage.ts'
 import { last, publish, publishTogether } from '../support/log/shared-bus.ts'
+import { loadState, saveState } from '../support/log/states.ts'
 import { until } from '../support/until.ts'
 import { pairOn, type StartSite } from './site.ts'
 
@@ -52,10 +53,10 @@ export function states(start: StartSite): void {
       const { epoch } = bus
       await publish(bus, 2)
       await bus.trim()
-      await bus.saveState('ids', { data: [1], lastEventId: 1, epoch })
-      expect(await bus.loadState('ids')).toBeNull()
-      await bus.saveState('ids', { data: [1, 2], lastEventId: 2, epoch })
-      expect(await bus.loadState('ids')).toMatchObject({ data: [1, 2] })
+      await saveState(bus, 'ids', { data: [1], lastEventId: 1, epoch })
+      expect(await loadState(bus, 'ids')).toBeNull()
+      await saveState(bus, 'ids', { data: [1, 2], lastEventId: 2, epoch })
+      expect(await loadState(bus, 'ids')).toMatchObject({ data: [1, 2] })
     })
 
     it('does not keep a bus from closing while `save` hangs', async () => {
@@ -74,11 +75,11 @@ export function states(start: StartSite): void {
         const [{ bus }, other] = await pairOn(await start())
         await publish(bus, 1 + missedCount)
         const position = { lastEventId: 1, epoch: bus.epoch }
-        await bus.saveState('ids', { ...position, data: [1] })
+        await saveState(bus, 'ids', { ...position, data: [1] })
         await createProjection(bus, { ...ids, storeAs: 'ids' }).ready
-        await other.bus.saveState('ids', { ...position, data: 'untouched' })
+        await saveState(other.bus, 'ids', { ...position, data: 'untouched' })
         await bus.close()
-        expect((await other.bus.loadState('ids'))?.data).toEqual(stored)
+        expect((await loadState(other.bus, 'ids'))?.data).toEqual(stored)
       },
     )
 
@@ -95,7 +96,7 @@ export function states(start: StartSite): void {
 
     it('asks `load` if the stored state is too old', async () => {
       const { bus } = await (await start()).node({ ringSize: 5 })
-      await bus.saveState('ids', { data: [], lastEventId: 0, epoch: bus.epoch })
+      await saveState(bus, 'ids', { data: [], lastEventId: 0, epoch: bus.epoch })
       const head = last(await publishTogether(bus, 1200)).id
       const load = () => ({ data: range(1, head), lastEventId: head })
       const projection = createProjection(bus, { ...ids, storeAs: 'ids', load })
@@ -124,7 +125,7 @@ export function states(start: StartSite): void {
       const projection = createProjection(bus, { ...ids, storeAs: 'ids' })
       await projection.ready
       await publishTogether(bus, 1200)
-      await bus.saveState('ids', { data: range(1, 1200), lastEventId: 1200, epoch })
+      await saveState(bus, 'ids', { data: range(1, 1200), lastEventId: 1200, epoch })
       const restore = site.backup()
       await publish(bus, 4)
       await site.kill()
@@ -143,7 +144,7 @@ export function states(start: StartSite): void {
       const toJSON = () => {
         throw watched.payload()
       }
-      await bus.saveState('ids', { data: { toJSON }, lastEventId: 0, epoch: bus.epoch }).catch(() => {})
+      await saveState(bus, 'ids', { data: { toJSON }, lastEventId: 0, epoch: bus.epoch }).catch(() => {})
       expect(await watched.alive()).toEqual([])
     })
 
@@ -154,10 +155,10 @@ export function states(start: StartSite): void {
       await b.bus.catchUp()
       const { epoch } = a.bus
       const newer = { data: 'newer', lastEventId: 3, epoch }
-      await a.bus.saveState('odd :\n{name}', newer)
-      await b.bus.saveState('odd :\n{name}', { data: 'older', lastEventId: 2, epoch })
-      await b.bus.saveState('odd :\n{name}', { data: 'foreign', lastEventId: 9, epoch: 'e0' })
-      expect(await b.bus.loadState('odd :\n{name}')).toEqual(newer)
+      await saveState(a.bus, 'odd :\n{name}', newer)
+      await saveState(b.bus, 'odd :\n{name}', { data: 'older', lastEventId: 2, epoch })
+      await saveState(b.bus, 'odd :\n{name}', { data: 'foreign', lastEventId: 9, epoch: 'e0' })
+      expect(await loadState(b.bus, 'odd :\n{name}')).toEqual(newer)
     })
   })
 }

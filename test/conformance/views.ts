@@ -42,6 +42,35 @@ export function views({ open, has }: World): void {
       await say('secret', 'note', 'secret')
       expect([notes.value, notes.lastEventId]).toEqual([['note', 'note'], 5])
     })
+
+    it.runIf(has('storage'))('continues its stored state, without the hidden events since', async () => {
+      const { bus, reopen } = await open()
+      const options = { ...LIST, storeAs: 'notes' }
+      const first = createProjection(hiding(bus, forwardsSymbols), options)
+      await first.ready
+      await publishEvent(bus, { type: 'note', data: 'stored' })
+      first.close()
+      for (const type of ['secret', 'note']) await publishEvent(bus, { type, data: type })
+      const later = hiding((await reopen?.()) as BusLike, forwardsSymbols)
+      const reduce = (list: unknown[], { data }: BusEvent) => [...list, `new ${data}`]
+      const second = createProjection(later, { ...options, reduce })
+      await second.ready
+      expect(second.value).toEqual(['stored', 'new note'])
+    })
+
+    it.runIf(has('storage'))('cannot take the storeAs of a projection of its bus', async () => {
+      const { bus } = await open()
+      const options = { ...LIST, storeAs: 'notes' }
+      await createProjection(bus as BusLike, options).ready
+      expect(() => createProjection(hiding(bus, forwardsSymbols), options)).toThrow('storeAs must be unique')
+    })
+
+    it.runIf(has('storage'))('cannot have storeAs if the wrapper lacks inheritedId', async () => {
+      const wrapper = new Proxy(hiding((await open()).bus, forwardsSymbols), {
+        get: (bus, name) => (name === 'inheritedId' ? undefined : Reflect.get(bus, name)),
+      })
+      expect(() => createProjection(wrapper, { ...LIST, storeAs: 'notes' })).toThrow('storeAs requires')
+    })
   })
 
   it('a snapshot of just { data } is followed by every event since its function was called', async () => {

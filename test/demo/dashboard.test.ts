@@ -9,6 +9,7 @@ import type { Browser, Page } from 'playwright-core'
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest'
 import { createRedisBus } from '../../src/backends/redis/index.ts'
 import { copyPrograms, link, ROOT, run, usePackedProject } from '../package/support/project.ts'
+import { loadState } from '../support/log/states.ts'
 import { printedWith } from '../support/manual/printed.ts'
 import { assertNoNotice } from '../support/notices.ts'
 import { separateClient } from '../support/redis/bus.ts'
@@ -123,7 +124,7 @@ describeOnRedis('the dashboard of the manual', () => {
       const unknown = { type: 'progress', data: { id: 'of nobody' } }
       await Promise.all(Array.from({ length: 9500 }, () => bus.publish(unknown)))
       const { lastEventId } = bus
-      const saved = async () => (await bus.loadState('jobs'))?.lastEventId
+      const saved = async () => (await loadState(bus, 'jobs'))?.lastEventId
       await expect.poll(saved, PATIENCE).toBeGreaterThanOrEqual(lastEventId)
       await first.end('SIGKILL')
       const second = await serve(2)

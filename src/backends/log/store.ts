@@ -1,4 +1,4 @@
-import type { Backend } from '../../core/retention/backend.ts'
+import type { Backend } from '../../bus-internals/backend.ts'
 import type { Replay, ReplayReader } from '../../core/retention/replay.ts'
 import type { EventRing } from '../../core/retention/ring.ts'
 import type { Store } from '../../core/retention/store.ts'

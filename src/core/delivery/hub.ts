@@ -18,7 +18,6 @@ import { type Draft, draftOf } from '../payload/draft.ts'
 import { cacheOf, type EncodingCache } from '../payload/encoding-cache.ts'
 import { ephemeralOf } from '../payload/ephemeral.ts'
 import { idempotencyKeyOf } from '../payload/idempotency-key.ts'
-import type { InFlight } from '../retention/backend.ts'
 import type { Store } from '../retention/store.ts'
 import { BusMemory } from './bus-memory.ts'
 import { HUB } from './hub-key.ts'
@@ -102,11 +101,6 @@ export class Hub implements ReaderHub {
   /** Whether a subscriber or a listener, such as a projection, follows the bus. */
   get hasReaders(): boolean {
     return this.subscriberCount > 0 || this.#eventListeners.size > this.#passiveListeners
-  }
-
-  /** The part of the backend that a wrapper may use too. */
-  get inFlight(): InFlight | undefined {
-    return this.store.backend
   }
 
   /** The part of `stats()` that is the same on every bus. */

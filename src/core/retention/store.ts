@@ -2,7 +2,6 @@
 
 import type { CheckedBusOptions } from '../api/options.ts'
 import type { RetainedRange } from '../api/resuming.ts'
-import type { Backend } from './backend.ts'
 import { type Replay, type ReplayReader, RingReplay } from './replay.ts'
 import { EventRing } from './ring.ts'
 
@@ -12,7 +11,6 @@ export interface Store extends RetainedRange {
   readonly ring: EventRing
   /** The bus's option, or `Infinity`. */
   readonly maxAgeMs: number
-  readonly backend?: Backend
   /** A replay of the events after `cursor` that are retained now. It needs `begin` or `place`. */
   open(reader: ReplayReader, cursor: number, hasNoCursor: boolean): Replay
   /** Delivers the events that it holds back until the end of the turn. */

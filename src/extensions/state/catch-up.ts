@@ -1,9 +1,9 @@
 /* How a starting projection gets from its state to the last event of its bus. */
 
+import type { StateLog } from '../../bus-internals/states.ts'
 import { SubscriptionReader } from '../../bus-internals/subscription-reader.ts'
 import type { BusLike } from '../../core/api/bus-like.ts'
 import type { BusEvent, StateResyncRequired } from '../../core/api/event.ts'
-import type { StateLog } from '../../core/retention/backend.ts'
 import { onAbort } from '../../util/on-abort.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import type { KeptEvents } from './kept-events.ts'
@@ -66,7 +66,7 @@ export async function catchUpFromLog(
 ): Promise<void> {
   const { signal, epoch } = catchUp
   let position = catchUp.lastEventId
-  const read = log.readerFrom(position, signal)
+  const read = log.eventsFrom(position, signal)
   try {
     // Another process may have stored the state, and be ahead of this one.
     if (epoch !== bus.epoch || position > bus.lastEventId) await log.catchUp(signal)

@@ -4,6 +4,7 @@ import { describe, expect, test } from 'vitest'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { range } from '../../support/bus/frames.ts'
 import { passWithTurns } from '../../support/clock.ts'
+import { loadState, saveState } from '../../support/log/states.ts'
 import { failure, holdReply, open, outcomeOf, settle, TICK, useFakeClock } from './scripted-log.ts'
 
 useFakeClock()
@@ -21,7 +22,7 @@ async function besideAnotherRoom() {
   const queue = (count: number) =>
     range(1, count).map(() => {
       const reply = holdReply(other.log.loadState)
-      outcomeOf(other.bus.loadState('count'))
+      outcomeOf(loadState(other.bus, 'count'))
       return reply
     })
   return { ...room, queue }
@@ -35,8 +36,8 @@ async function replyEvery(ms: number, replies: (() => Promise<void>)[]) {
 }
 
 describe.each([
-  ['loadState', ({ bus }: Room): Promise<unknown> => bus.loadState('count')],
-  ['saveState', ({ bus }: Room) => bus.saveState('count', { data: 0, lastEventId: 0, epoch: bus.epoch })],
+  ['loadState', ({ bus }: Room): Promise<unknown> => loadState(bus, 'count')],
+  ['saveState', ({ bus }: Room) => saveState(bus, 'count', { data: 0, lastEventId: 0, epoch: bus.epoch })],
 ] as const)('%s', (method, send) => {
   test('fails one timeout after the last success ahead of it', async () => {
     const room = await besideAnotherRoom()

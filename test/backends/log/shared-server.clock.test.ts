@@ -6,6 +6,7 @@ import type { LogBusOptions } from '../../../src/backends/log/index.ts'
 import { range } from '../../support/bus/frames.ts'
 import { passWithTurns } from '../../support/clock.ts'
 import { Watched } from '../../support/garbage.ts'
+import { loadState, saveState } from '../../support/log/states.ts'
 import {
   failure,
   holdReply,
@@ -252,8 +253,8 @@ describe('a sync behind the requests of other buses', () => {
     server.write(3)
     await bus.catchUp()
     const reply = holdReply(log[method])
-    if (method === 'loadState') void bus.loadState('sum')
-    else if (method === 'saveState') void bus.saveState('sum', { data: 0, lastEventId: 0, epoch: bus.epoch })
+    if (method === 'loadState') void loadState(bus, 'sum')
+    else if (method === 'saveState') void saveState(bus, 'sum', { data: 0, lastEventId: 0, epoch: bus.epoch })
     else {
       server.write()
       follower.onChange()

@@ -2,6 +2,7 @@ import { expect, it, onTestFinished, vi } from 'vitest'
 import { createPostgresBus, POSTGRES_SCHEMA_SQL } from '../../../src/backends/postgres/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { Follower, publish } from '../../support/log/shared-bus.ts'
+import { loadState, saveState } from '../../support/log/states.ts'
 import {
   age,
   contentsOf,
@@ -39,7 +40,7 @@ describeWithDatabases('a read-only bus on PostgreSQL', (databases) => {
     ]
     for (const { bus } of writers) {
       await publish(bus, 3)
-      await bus.saveState('count', { data: 1, lastEventId: 1, epoch: bus.epoch })
+      await saveState(bus, 'count', { data: 1, lastEventId: 1, epoch: bus.epoch })
       await bus.close()
     }
     await age(url, '2 hours')
@@ -78,7 +79,7 @@ describeWithDatabases('a read-only bus on PostgreSQL', (databases) => {
     await publish(writer, 2)
     writer.publishEphemeral({ type: 'typing', data: 'Ann' })
     await until(() => ephemeral.length > 0)
-    expect([await heard(follower, 2), bus.epoch, await bus.loadState('none')]).toEqual([
+    expect([await heard(follower, 2), bus.epoch, await loadState(bus, 'none')]).toEqual([
       [0, 1],
       writer.epoch,
       null,

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { POSTGRES_SCHEMA_SQL } from '../../../src/backends/postgres/index.ts'
 import { range } from '../../support/bus/frames.ts'
 import { Follower, publish, publishTogether } from '../../support/log/shared-bus.ts'
+import { saveState } from '../../support/log/states.ts'
 import { printedSql } from '../../support/manual/printed.ts'
 import {
   clientOf,
@@ -104,7 +105,7 @@ describeWithDatabases('the tables', (databases) => {
       }
       const { bus } = await node(url, { pool, ttlMs: 1 })
       await publish(bus, 3)
-      await bus.saveState('state', { data: 1, lastEventId: 1, epoch: bus.epoch })
+      await saveState(bus, 'state', { data: 1, lastEventId: 1, epoch: bus.epoch })
       await bus.close()
       await client.query("update resumable_bus.settings set ttl = '1 second'")
       await say(client, 1, 'only SQL')

@@ -2,6 +2,7 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { createPostgresBus, POSTGRES_SCHEMA_SQL } from '../../../src/backends/postgres/index.ts'
 import { range } from '../../support/bus/frames.ts'
 import { Follower, publish } from '../../support/log/shared-bus.ts'
+import { loadState, saveState } from '../../support/log/states.ts'
 import { printedSql } from '../../support/manual/printed.ts'
 import {
   clientOf,
@@ -170,8 +171,8 @@ describeWithDatabases('the schema', (databases) => {
       const client = await clientOf(role.url)
       await publish(bus, 1)
       await say(client, 1)
-      await bus.saveState('state', { data: 1, lastEventId: 1, epoch: bus.epoch })
-      expect([await lastIdOf(client), await bus.loadState('state')]).toMatchObject([2, { data: 1 }])
+      await saveState(bus, 'state', { data: 1, lastEventId: 1, epoch: bus.epoch })
+      expect([await lastIdOf(client), await loadState(bus, 'state')]).toMatchObject([2, { data: 1 }])
       await expect(client.query('delete from resumable_bus.logs')).rejects.toMatchObject({ code: '42501' })
 
       await sql(url, `revoke usage on schema resumable_bus from ${role.name}`)

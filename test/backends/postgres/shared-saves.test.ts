@@ -2,6 +2,7 @@ import pg from 'pg'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { POSTGRES_SCHEMA_SQL } from '../../../src/backends/postgres/index.ts'
 import { range } from '../../support/bus/frames.ts'
+import { loadState, saveState } from '../../support/log/states.ts'
 import {
   clientOf,
   describeWithDatabases,
@@ -35,7 +36,7 @@ describeWithDatabases('the saves of a process', (databases) => {
         // A cleanup would take the place of a save.
         await until(() => traffic.pending === 0)
         const saves = buses.map((bus, at) =>
-          bus.saveState(name, { data: stateOf(at), lastEventId: 0, epoch: bus.epoch }),
+          saveState(bus, name, { data: stateOf(at), lastEventId: 0, epoch: bus.epoch }),
         )
         return (await Promise.allSettled(saves)).flatMap((save) =>
           'reason' in save ? [save.reason.code] : [],
@@ -56,7 +57,7 @@ describeWithDatabases('the saves of a process', (databases) => {
     const stateOf = (at: number) => [at, `${name}\0\ud800\\u0000`]
     await saveAll(stateOf, name)
     expect(await groups()).toEqual([[4, 5, 6]])
-    for (const [at, bus] of buses.entries()) expect((await bus.loadState(name))?.data).toEqual(stateOf(at))
+    for (const [at, bus] of buses.entries()) expect((await loadState(bus, name))?.data).toEqual(stateOf(at))
   })
 
   it.each([

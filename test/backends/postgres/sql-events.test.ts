@@ -4,6 +4,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest'
 import { createPostgresBus, type PostgresBus } from '../../../src/backends/postgres/index.ts'
 import { CONTROL_TYPES } from '../../../src/protocol/control-types.ts'
 import { Follower } from '../../support/log/shared-bus.ts'
+import { loadState, saveState } from '../../support/log/states.ts'
 import {
   clientOf,
   describeWithDatabases,
@@ -150,9 +151,9 @@ describeWithDatabases('an event from SQL', (databases) => {
     const { bus, client, follower } = await scene(key)
     await say(client, key, key)
     await bus.publish({ type: key.replace('\n', ''), data: key })
-    await bus.saveState(key, { data: key, lastEventId: 2, epoch: bus.epoch })
+    await saveState(bus, key, { data: key, lastEventId: 2, epoch: bus.epoch })
     expect(await heard(follower, 2)).toEqual([key, key])
-    expect(await bus.loadState(key)).toMatchObject({ data: key })
+    expect(await loadState(bus, key)).toMatchObject({ data: key })
   })
 
   it('is addressed with the prefix of the bus', async () => {

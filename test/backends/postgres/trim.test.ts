@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest'
 import { Follower, publish, TOLERANT_TIMEOUT_MS, withoutSweep } from '../../support/log/shared-bus.ts'
+import { saveState } from '../../support/log/states.ts'
 import {
   describeWithDatabases,
   heard,
@@ -74,7 +75,7 @@ describeWithDatabases('trim on PostgreSQL', (databases) => {
     const url = await databases.create()
     const { bus } = await node(url, { timeoutMs: TOLERANT_TIMEOUT_MS })
     const save = (name: string, lastEventId: number) =>
-      bus.saveState(name, { data: 0, lastEventId, epoch: bus.epoch })
+      saveState(bus, name, { data: 0, lastEventId, epoch: bus.epoch })
     await publish(bus, 2)
     await save('behind', 1)
     await save('of the last epoch', 2)

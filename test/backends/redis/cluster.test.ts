@@ -10,6 +10,7 @@ import { idempotency } from '../../conformance/idempotency.ts'
 import { useWorld } from '../../conformance/suite.ts'
 import { range } from '../../support/bus/frames.ts'
 import { Follower, last, publish, withoutSweep } from '../../support/log/shared-bus.ts'
+import { loadState, saveState } from '../../support/log/states.ts'
 import { certificateFor } from '../../support/network/certificate.ts'
 import { refusingServer } from '../../support/network/refusing-server.ts'
 import { node } from '../../support/redis/bus.ts'
@@ -95,7 +96,7 @@ describeOnRedis('Redis Cluster', () => {
       }
     }
     const { bus } = await node('', { client: clients[0] as RedisClient, key: 'odd}' })
-    await expect(bus.loadState('count')).rejects.toMatchObject({ code: 'key_conflict' })
+    await expect(loadState(bus, 'count')).rejects.toMatchObject({ code: 'key_conflict' })
   })
 
   it('expires, trims and inspects a room that has moved, with its states', async () => {
@@ -105,15 +106,15 @@ describeOnRedis('Redis Cluster', () => {
       const key = `room:${n}`
       const { bus } = await node('', { client, key, maxAgeMs: HOUR })
       await publish(bus, 5)
-      await bus.saveState('stale', { data: 1, lastEventId: 3, epoch: bus.epoch })
+      await saveState(bus, 'stale', { data: 1, lastEventId: 3, epoch: bus.epoch })
       await backdate(await cluster.primaryOf(key), 2, HOUR, key)
       await cluster.moveSlot(key, await anotherPrimary(cluster, key))
       const viewer = await node('', { client: cluster.nodeRedis(), key, readOnly: true, maxAgeMs: HOUR })
       expect([await retainedIds(viewer.bus), await retainedIds(bus)]).toEqual(Array(2).fill([3, 4, 5]))
-      expect(await viewer.bus.loadState('stale')).toMatchObject({ data: 1 })
+      expect(await loadState(viewer.bus, 'stale')).toMatchObject({ data: 1 })
       await bus.trim(4, { force: true })
       await until(() => viewer.bus.earliestAvailableId === 5)
-      expect(await viewer.bus.loadState('stale')).toBeNull()
+      expect(await loadState(viewer.bus, 'stale')).toBeNull()
     }
     // No hash fits this key.
     const { bus } = await node('', { client: cluster.nodeRedis(), key: 'odd}' })

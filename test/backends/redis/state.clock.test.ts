@@ -7,6 +7,7 @@ import { range } from '../../support/bus/frames.ts'
 import type { Stream } from '../../support/http/client.ts'
 import { web } from '../../support/http/surfaces.ts'
 import { publish, publishTogether } from '../../support/log/shared-bus.ts'
+import { loadState, saveState } from '../../support/log/states.ts'
 import { chaosProxy } from '../../support/network/chaos-proxy.ts'
 import { KEY, lagging, node, pair } from '../../support/redis/bus.ts'
 import { meddled, operationOf } from '../../support/redis/client.ts'
@@ -29,7 +30,7 @@ const nextSecond = () => vi.advanceTimersByTimeAsync(1000)
 async function untilStored(bus: RedisBus, lastEventId: number): Promise<void> {
   await nextSecond()
   await untilAsync(
-    async () => (await bus.loadState('ids'))?.lastEventId === lastEventId,
+    async () => (await loadState(bus, 'ids'))?.lastEventId === lastEventId,
     'the state to be stored',
   )
 }
@@ -321,7 +322,7 @@ describeOnRedis('a stored state', () => {
   ])('that %s has saved expires a minute after the stream of a bus that closes', async (saver, openMs) => {
     const server = shared()
     const [a, b] = await pair(server.url, { ttlMs: 600_000, checkIntervalMs: Infinity })
-    await (saver === 'itself' ? a : b).bus.saveState('ids', { data: [], lastEventId: 0, epoch: a.bus.epoch })
+    await saveState((saver === 'itself' ? a : b).bus, 'ids', { data: [], lastEventId: 0, epoch: a.bus.epoch })
     await b.bus.catchUp()
     await vi.advanceTimersByTimeAsync(openMs)
     await server.call('PERSIST', STATES)
@@ -335,10 +336,10 @@ describeOnRedis('a stored state', () => {
     const { bus } = await node(server.url)
     await publish(bus, 4)
     const stored = { data: 'stored', lastEventId: 3, epoch: bus.epoch }
-    await bus.saveState('ids', stored)
+    await saveState(bus, 'ids', stored)
     await server.call('DEL', KEY)
     // The bus has not noticed yet.
-    await bus.saveState('ids', { ...stored, data: 'gone', lastEventId: 4 })
-    expect(await bus.loadState('ids')).toEqual(stored)
+    await saveState(bus, 'ids', { ...stored, data: 'gone', lastEventId: 4 })
+    expect(await loadState(bus, 'ids')).toEqual(stored)
   })
 })

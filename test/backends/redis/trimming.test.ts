@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest'
 import type { LogBus } from '../../../src/backends/log/index.ts'
 import { Follower, last, publish, TOLERANT_TIMEOUT_MS } from '../../support/log/shared-bus.ts'
+import { saveState } from '../../support/log/states.ts'
 import { KEY, node, pair } from '../../support/redis/bus.ts'
 import { retainedIds, storedIds, urlOfUser } from '../../support/redis/history.ts'
 import { describeOnRedis, RedisServer, sharedRedis } from '../../support/redis/server.ts'
@@ -11,7 +12,7 @@ const NO_CHECK = { checkIntervalMs: Infinity }
 const [HASH, OTHER_HASH] = [`${KEY}:states`, `${KEY}:states{${KEY}}`]
 
 const save = (bus: LogBus, name: string, lastEventId: number) =>
-  bus.saveState(name, { data: name, lastEventId, epoch: bus.epoch })
+  saveState(bus, name, { data: name, lastEventId, epoch: bus.epoch })
 
 const fieldsOf = async (hash: string) => ((await shared().call('HKEYS', hash)) as string[]).sort()
 

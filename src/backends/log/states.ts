@@ -1,6 +1,6 @@
 /* The stored states of one bus, and the events that lead from a stored state to the end of the log. */
 
-import type { ReadEvents, StateLog } from '../../core/retention/backend.ts'
+import type { ReadEvents, StateLog } from '../../bus-internals/states.ts'
 import type { PlacedSnapshot } from '../../extensions/snapshot/snapshot.ts'
 import { MAX_STATE_DEPTH, toJson } from '../../util/json-depth.ts'
 import { invalidLog } from './errors.ts'
@@ -18,7 +18,9 @@ interface Owner {
   noteUse(): void
 }
 
-export class StateStore implements StateLog {
+export class LogStates implements StateLog {
+  readonly kind = 'log'
+  readonly isReadOnly: boolean
   readonly maxEntries: number
   readonly maxBytes: number
   readonly hasDefaultRingSize: boolean
@@ -28,10 +30,13 @@ export class StateStore implements StateLog {
   /** The requests that starting projections wait for, each with the ID that its projection started from, if that is known. */
   readonly #reads = new Map<Promise<unknown>, number>()
   readonly #finishers = new Set<(isReachable: boolean) => void>()
+  /** Each makes one projection store its state. */
+  readonly #savers = new Set<() => Promise<void>>()
   readonly #releasing = new AbortController()
 
   constructor(tail: LogTail, queue: PublishQueue, options: CheckedLogOptions, bus: Owner) {
     const { ringSize, maxRingBytes } = tail.limits
+    this.isReadOnly = options.readOnly
     this.maxEntries = maxEntriesOf(ringSize)
     this.maxBytes = maxRingBytes
     this.hasDefaultRingSize = options.hasDefaultRingSize && ringSize === options.ringSize
@@ -63,6 +68,19 @@ export class StateStore implements StateLog {
     return saving
   }
 
+  stayOpenFor(saving: Promise<void>): void {
+    this.#bus.stayOpenFor(saving)
+  }
+
+  beforeTrim(save: () => Promise<void>): () => void {
+    this.#savers.add(save)
+    return () => void this.#savers.delete(save)
+  }
+
+  saveAll(): Promise<unknown> {
+    return Promise.all(Array.from(this.#savers, (save) => save()))
+  }
+
   deferSave(save: () => void): (() => void) | undefined {
     return this.#tail.backend.saveLimit?.defer(save)
   }
@@ -71,7 +89,7 @@ export class StateStore implements StateLog {
     return this.#track(retryRead(this.#tail, () => this.#tail.catchUp(signal), signal))
   }
 
-  readerFrom(lastEventId: number, signal: AbortSignal): ReadEvents {
+  eventsFrom(lastEventId: number, signal: AbortSignal): ReadEvents {
     const tail = this.#tail
     let hasSynced = false
     const read: ReadEvents = async (afterId, toId) => {
