@@ -39,7 +39,7 @@ export async function readRetained(
   { signal, onRequest, onProgress }: Waiter,
 ): Promise<Map<number, BusEvent | undefined>> {
   async function read<T>(request: () => Promise<T>): Promise<T> {
-    const result = await tail.backend.retry(request, signal)
+    const result = await tail.gateway.retry(request, signal)
     signal.throwIfAborted()
     onProgress()
     return result

@@ -6,33 +6,33 @@ import type { Hub } from '../../core/delivery/hub.ts'
 import { rejection } from '../../core/payload/draft.ts'
 import { envelopeJson } from '../../core/payload/encoding-cache.ts'
 import { ephemeralOf } from '../../core/payload/ephemeral.ts'
-import type { Backend } from './backend.ts'
+import type { Gateway } from './gateway.ts'
 
 /** Characters on their way to the backend. More are dropped, since they would delay the events that must be stored. */
 const MAX_PENDING_LENGTH = 2 ** 20
 
 export class EphemeralRelay {
-  readonly #backend: Backend
+  readonly #gateway: Gateway
   readonly #hub: Hub
   /** Starts each message, so that this bus recognizes its own. */
   readonly #prefix = `${freshEpoch()} `
   #pendingLength = 0
   #hasReportedRefusal = false
 
-  constructor(backend: Backend, hub: Hub) {
-    this.#backend = backend
+  constructor(gateway: Gateway, hub: Hub) {
+    this.#gateway = gateway
     this.#hub = hub
   }
 
   async send(event: EphemeralEvent): Promise<void> {
-    const backend = this.#backend
-    if (!backend.isAvailable || this.#pendingLength > MAX_PENDING_LENGTH) return
+    const gateway = this.#gateway
+    if (!gateway.isAvailable || this.#pendingLength > MAX_PENDING_LENGTH) return
     const message = this.#prefix + envelopeJson(event)
     this.#pendingLength += message.length
     try {
-      await backend.log.broadcast?.(message)
+      await gateway.log.broadcast?.(message)
     } catch (error) {
-      if (this.#hasReportedRefusal || backend.classify(error) !== 'fatal') return
+      if (this.#hasReportedRefusal || gateway.classify(error) !== 'fatal') return
       this.#hasReportedRefusal = true
       this.#hub.report({ ...rejection('not_stored', event.type), error })
     } finally {

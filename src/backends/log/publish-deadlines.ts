@@ -2,20 +2,20 @@
  * How long the publishes of one bus may wait.
  *
  * A publish is *overdue* after `timeoutMs`. It fails then only if the backend has made no progress for as long, since it may just be
- * waiting behind a burst. But an overdue backlog may not keep growing: above its limit, the oldest publishes fail, so that memory
+ * waiting behind a burst. But an overdue queue may not keep growing: above its limit, the oldest publishes fail, so that memory
  * stays bounded and readers get recent events.
  *
  * The burst may be that of other buses, so their batches count as progress too while they are ahead of this bus's batch, or of the read
- * that must deliver it. They do not if its batch has failed, or if the common backlog has grown by more than a batch since one of its
+ * that must deliver it. They do not if its batch has failed, or if the common queue has grown by more than a batch since one of its
  * batches became overdue.
  */
 
 import { now } from '../../util/timer.ts'
-import { CommonBacklog } from './common-backlog.ts'
+import { CommonQueue } from './common-queue.ts'
 import type { MovedAt } from './request-line.ts'
 import { afterTimeout } from './timeout.ts'
 
-/** A publish's place in the backlog. */
+/** A publish's place in the queue. */
 export interface Ticket {
   readonly overdueAt: number
   /** The size of all publishes before it. */
@@ -23,7 +23,7 @@ export interface Ticket {
   readonly size: number
 }
 
-interface Backlog {
+interface Queue {
   /** The same object for all buses that share connections. Undefined if that is not known. */
   server(): object | undefined
   /** When the bus's pending read last moved up in its line, or `-Infinity`. */
@@ -39,16 +39,16 @@ export class PublishDeadlines {
   isOverloaded = false
   readonly #timeoutMs: number
   readonly #batchSize: number
-  readonly #backlog: Backlog
+  readonly #queue: Queue
   /** The size of all publishes so far. */
   #total = 0
-  /** One batch above the largest size that the backlog has had with nothing overdue. */
+  /** One batch above the largest size that the queue has had with nothing overdue. */
   #limit = 0
   #hasOverdue = false
-  /** The time of the last progress, or when the backlog began. */
+  /** The time of the last progress, or when the queue began. */
   #progressAt = 0
   /** Set while publishes are pending. */
-  #common: CommonBacklog | undefined
+  #common: CommonQueue | undefined
   /** Set while a batch is in flight. */
   #movedAt: MovedAt | undefined
   /** The size of the publishes that have timed out while the batch is in flight. It still delays the other buses. */
@@ -58,10 +58,10 @@ export class PublishDeadlines {
   #timerDueAt = Infinity
   #cancelTimer: (() => void) | undefined
 
-  constructor(timeoutMs: number, batchSize: number, backlog: Backlog) {
+  constructor(timeoutMs: number, batchSize: number, queue: Queue) {
     this.#timeoutMs = timeoutMs
     this.#batchSize = batchSize
-    this.#backlog = backlog
+    this.#queue = queue
   }
 
   /** Starts the timeout of a new publish. */
@@ -70,8 +70,8 @@ export class PublishDeadlines {
     const ticket = { overdueAt: time + this.#timeoutMs, offset: this.#total, size }
     this.#total += size
     if (!this.#cancelTimer) {
-      const server = this.#backlog.server()
-      this.#common = server && CommonBacklog.of(server, this.#timeoutMs)
+      const server = this.#queue.server()
+      this.#common = server && CommonQueue.of(server, this.#timeoutMs)
       this.#progressAt = time
       this.#startTimer(ticket, time)
     }
@@ -114,7 +114,7 @@ export class PublishDeadlines {
     if (this.#common) this.#common.progressAt = this.#progressAt
     this.#stopWaitingInLine()
     // The timer is in its extra wait for a blocked event loop, which the next batch may need again.
-    if (this.#progressAt >= this.#timerDueAt) this.#startTimer(this.#backlog.oldest(), this.#progressAt)
+    if (this.#progressAt >= this.#timerDueAt) this.#startTimer(this.#queue.oldest(), this.#progressAt)
   }
 
   /** Takes what a new batch has left unsent, and returns how many of the oldest must fail for overload. */
@@ -151,7 +151,7 @@ export class PublishDeadlines {
   #countOtherBuses(): void {
     const common = this.#common
     if (!common || this.#hasFailed || common.growth > this.#batchSize) return
-    const movedAt = this.#movedAt?.() ?? Math.min(common.progressAt, this.#backlog.readMovedAt())
+    const movedAt = this.#movedAt?.() ?? Math.min(common.progressAt, this.#queue.readMovedAt())
     this.#progressAt = Math.max(this.#progressAt, movedAt)
   }
 
@@ -180,7 +180,7 @@ export class PublishDeadlines {
     const isStalled = (): boolean => this.#progressAt + this.#timeoutMs <= time
     this.#common?.checkOverdue()
     if (isStalled()) this.#countOtherBuses()
-    if (isStalled()) this.#backlog.expire(time)
-    this.#startTimer(this.#backlog.oldest(), now())
+    if (isStalled()) this.#queue.expire(time)
+    this.#startTimer(this.#queue.oldest(), now())
   }
 }

@@ -20,10 +20,10 @@ import { freshEpoch } from '../../core/api/options.ts'
 import { Changes } from '../../util/changes.ts'
 import { runSoon } from '../../util/run-soon.ts'
 import { now, sleep } from '../../util/timer.ts'
-import { retryDelay } from './backend.ts'
 import { checkDuplicates, readRetained } from './duplicates.ts'
 import { checkId, parseEvent } from './entries.ts'
 import { invalidLog, overloaded, unsupported } from './errors.ts'
+import { retryDelay } from './gateway.ts'
 import { type CheckedLogOptions, maxEntriesOf } from './options.ts'
 import { PublishDeadlines, type Ticket } from './publish-deadlines.ts'
 import type { LogTail, Restart } from './tail.ts'
@@ -92,7 +92,7 @@ export class PublishQueue {
     this.#tail = tail
     this.#options = options
     this.#deadlines = new PublishDeadlines(options.timeoutMs, MAX_BATCH_LENGTH, {
-      server: () => tail.backend.log.failureDomain,
+      server: () => tail.gateway.log.failureDomain,
       readMovedAt: () => tail.outage.movedAt,
       oldest: () => this.#pending.values().next().value?.ticket,
       expire: (time) => this.#expire(time),
@@ -189,20 +189,20 @@ export class PublishQueue {
   }
 
   onFailure(error: unknown): void {
-    if (this.#tail.backend.classify(error) !== 'fatal') return
+    if (this.#tail.gateway.classify(error) !== 'fatal') return
     for (const publish of this.#unsent.splice(0)) this.#fail(publish, error)
   }
 
   /** A publish or the end was rejected. */
   reportLoss(error: unknown): void {
-    const { backend, isFollowing } = this.#tail
+    const { gateway, isFollowing } = this.#tail
     this.#lastLossAt = now()
-    if (isFollowing) backend.health.onFailure('store', error, () => this.#checkWritable())
-    else backend.health.onFailure('follow', error)
+    if (isFollowing) gateway.health.onFailure('store', error, () => this.#checkWritable())
+    else gateway.health.onFailure('follow', error)
   }
 
   async #checkWritable(): Promise<void> {
-    const { log, isAvailable } = this.#tail.backend
+    const { log, isAvailable } = this.#tail.gateway
     // A batch in flight is the better test.
     if (!isAvailable || this.#batch) throw this.#lastError
     if (log.checkWritable) await log.checkWritable()
@@ -212,7 +212,7 @@ export class PublishQueue {
   }
 
   #add(json: string | undefined, key: string): Promise<BusEvent | undefined> {
-    if (!this.#tail.backend.isAvailable && this.#unsent.length >= MAX_WAITING) {
+    if (!this.#tail.gateway.isAvailable && this.#unsent.length >= MAX_WAITING) {
       return Promise.reject(this.#timeoutOf(json))
     }
     const outcome = new Promise<BusEvent | undefined>((resolve, reject) => {
@@ -234,7 +234,7 @@ export class PublishQueue {
       this.#shedExcess()
     } else {
       // Leads to `flushSoon` or to `onFailure`.
-      this.#tail.backend.followSettings()
+      this.#tail.gateway.followSettings()
       this.#tail.onChange()
     }
   }
@@ -242,7 +242,7 @@ export class PublishQueue {
   #shedExcess(): void {
     const count = this.#deadlines.excessOf(this.#unsent)
     if (count === 0) return
-    const error = this.#tail.backend.unavailable('publish', overloaded())
+    const error = this.#tail.gateway.unavailable('publish', overloaded())
     for (const publish of this.#unsent.splice(0, count)) this.#fail(publish, error)
   }
 
@@ -261,7 +261,7 @@ export class PublishQueue {
 
   /** Sends publishes as a new batch, or repeats `lost`, whose outcome is unknown. */
   async #send(publishes: readonly PendingPublish[], lost?: Batch): Promise<void> {
-    const { epoch, head, backend } = this.#tail
+    const { epoch, head, gateway } = this.#tail
     const batch: Batch = {
       publishes,
       dedupKey: lost?.dedupKey ?? `${this.#publisher}.${++this.#batchCount}`,
@@ -276,7 +276,7 @@ export class PublishQueue {
     // A repeat that is rejected says nothing about the first attempt.
     let isUnknown = batch.isRepeat
     try {
-      const request = backend.inLine(this.#append(batch))
+      const request = gateway.inLine(this.#append(batch))
       this.#deadlines.onRequest(request)
       const result = await request
       this.#lastError = undefined
@@ -296,13 +296,13 @@ export class PublishQueue {
         await sleep(retryDelay(this.#failures - 2))
       } else if (result === 'ended') this.#deadlines.onProgress()
     } catch (error) {
-      const kind = backend.classify(error)
+      const kind = gateway.classify(error)
       if (kind === 'fatal') return this.#refuse(batch, error)
       this.#lastError = error
       if (this.#batch === batch) this.#deadlines.onFailure()
       isUnknown ||= kind === 'unknown'
-      if (backend.isAvailable) {
-        backend.health.onRetry('store', error, () => this.#checkWritable())
+      if (gateway.isAvailable) {
+        gateway.health.onRetry('store', error, () => this.#checkWritable())
         await sleep(retryDelay(this.#failures++))
       }
     }
@@ -310,7 +310,7 @@ export class PublishQueue {
   }
 
   #append(batch: Batch): Promise<number | 'epoch' | 'ended' | readonly number[]> {
-    const { log } = this.#tail.backend
+    const { log } = this.#tail.gateway
     const { epoch, dedupKey, publishes, sentAfter: afterId, isRepeat } = batch
     if (publishes[0]?.json === undefined) return log.end(epoch)
     const { ringSize, maxRingBytes: maxBytes, maxAgeMs } = this.#options
@@ -398,7 +398,7 @@ export class PublishQueue {
   async #recover(batch: Batch, isUnknown: boolean): Promise<void> {
     const tail = this.#tail
     try {
-      await tail.backend.retry(
+      await tail.gateway.retry(
         () => tail.catchUp(),
         undefined,
         () => tail.isPaced && this.#pending.size === 0,
@@ -460,8 +460,8 @@ export class PublishQueue {
   }
 
   #timeoutOf(json: string | undefined): Error {
-    const { backend } = this.#tail
-    return backend.unavailable(json === undefined ? 'end' : 'publish', this.#lastError ?? backend.lastError)
+    const { gateway } = this.#tail
+    return gateway.unavailable(json === undefined ? 'end' : 'publish', this.#lastError ?? gateway.lastError)
   }
 
   #checkIdle(hasTimedOut = false): void {
@@ -480,7 +480,7 @@ export class PublishQueue {
       else this.#fail(publish)
     }
     if (batch?.lookup && !batch.publishes.some((publish) => this.#pending.has(publish))) {
-      batch.lookup.abort(this.#tail.backend.unavailable('publish'))
+      batch.lookup.abort(this.#tail.gateway.unavailable('publish'))
     }
     this.#unsent = this.#unsent.filter((publish) => this.#pending.has(publish))
   }

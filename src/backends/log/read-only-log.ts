@@ -6,9 +6,9 @@
  */
 
 import { freshEpoch } from '../../core/api/options.ts'
-import type { Driver } from './backend.ts'
 import type { CheckQueue } from './check-queue.ts'
 import { readOnlyError, unsupported } from './errors.ts'
+import type { Driver } from './gateway.ts'
 import type { LogBounds, LogFollower } from './shared-log.ts'
 
 interface OwnEpoch {

@@ -1,12 +1,12 @@
 import type { BusEvent } from '../../core/api/event.ts'
-import type { Backend } from './backend.ts'
 import { checkPage, type EpochBounds, readEntry } from './entries.ts'
+import type { Gateway } from './gateway.ts'
 import type { Page } from './page-cache.ts'
 import type { LogEntry } from './shared-log.ts'
 
 /** Reads the oldest events with `afterId < id <= toId`, up to the first gap between them. */
 export async function readPage(
-  backend: Backend,
+  gateway: Gateway,
   bounds: EpochBounds,
   afterId: number,
   toId: number,
@@ -15,7 +15,7 @@ export async function readPage(
   let length = 0
   // A reply may have nothing but entries of other programs.
   for (let id = afterId; events.length === 0 && id < toId; ) {
-    const entries = await readEntries(backend, id, toId)
+    const entries = await readEntries(gateway, id, toId)
     for (const entry of entries) {
       if (events[0] && entry.id !== events[0].id + events.length) break
       const event = readEntry(entry, bounds)
@@ -30,20 +30,20 @@ export async function readPage(
 
 /** One read of older entries, whose outcome counts toward the health of the bus. */
 export async function readEntries(
-  backend: Backend,
+  gateway: Gateway,
   afterId: number,
   toId: number,
 ): Promise<readonly LogEntry[]> {
-  if (!backend.isAvailable) throw backend.lastError
-  const { health, log } = backend
-  const read = async () => checkPage(await backend.inLine(log.read(afterId, toId)), afterId, toId)
+  if (!gateway.isAvailable) throw gateway.lastError
+  const { health, log } = gateway
+  const read = async () => checkPage(await gateway.inLine(log.read(afterId, toId)), afterId, toId)
   try {
     const entries = await read()
     health.onSuccess('read')
     return entries
   } catch (error) {
-    if (backend.classify(error) === 'fatal') health.onFailure('read', error, read)
-    else if (backend.isAvailable) health.onRetry('read', error, read)
+    if (gateway.classify(error) === 'fatal') health.onFailure('read', error, read)
+    else if (gateway.isAvailable) health.onRetry('read', error, read)
     throw error
   }
 }

@@ -82,7 +82,7 @@ export class LogStates implements StateLog {
   }
 
   deferSave(save: () => void): (() => void) | undefined {
-    return this.#tail.backend.saveLimit?.defer(save)
+    return this.#tail.gateway.saveLimit?.defer(save)
   }
 
   catchUp(signal: AbortSignal): Promise<void> {
@@ -128,13 +128,13 @@ export class LogStates implements StateLog {
     // A projection hands over its last state only once its pending save has settled.
     this.#releasing.abort()
     const tail = this.#tail
-    const wait = (request: Promise<unknown>) => settlesInTime(tail.backend.timeoutMs, request)
+    const wait = (request: Promise<unknown>) => settlesInTime(tail.gateway.timeoutMs, request)
     // Only the backend knows which events exceed the byte limit.
     let needsSync = this.maxBytes < Infinity
     while (isReachable && this.#finishers.size > 0) {
       // One request leads to the next.
       await tail.nextTurn()
-      if (this.#reads.size === 0 || !tail.backend.isAvailable) break
+      if (this.#reads.size === 0 || !tail.gateway.isAvailable) break
       // The next process can replay the ring just as well.
       const atRisk = [...this.#reads].filter(([, stateId]) => stateId + 1 < tail.window.earliestAvailableId)
       if (atRisk.length > 0) isReachable = await wait(Promise.allSettled(atRisk.map(([read]) => read)))
@@ -147,7 +147,7 @@ export class LogStates implements StateLog {
   }
 
   #log(): Required<Pick<SharedLog, 'loadState' | 'saveState'>> {
-    const { log } = this.#tail.backend
+    const { log } = this.#tail.gateway
     if (log.loadState && log.saveState) return log as Required<SharedLog>
     throw invalidLog('storeAs requires a log with loadState and saveState')
   }
@@ -156,7 +156,7 @@ export class LogStates implements StateLog {
     const log = this.#log()
     const state = { json: toJson(data, MAX_STATE_DEPTH), lastEventId, epoch }
     const { position } = this.#tail.window
-    const counted = this.#tail.backend.saveLimit?.add(state.json.length)
+    const counted = this.#tail.gateway.saveLimit?.add(state.json.length)
     try {
       await this.#confirm('saveState', () => {
         const response = log.saveState(name, state, position)
@@ -173,16 +173,16 @@ export class LogStates implements StateLog {
 
   /** Waits while the requests ahead succeed. After a timeout, the request would still be sent, and its repeat would lengthen the line. */
   #confirm<T>(what: string, request: () => Promise<T>): Promise<T> {
-    const { backend } = this.#tail
+    const { gateway } = this.#tail
     // Retries start at the end of the line, and so could wait forever.
     let firstTry: MovedAt | undefined
     const send = (): Promise<T> => {
       const response = request()
-      const movedAt = backend.line?.add(response)
+      const movedAt = gateway.line?.add(response)
       firstTry ??= movedAt
       return response
     }
-    return backend.confirm(what, send, {
+    return gateway.confirm(what, send, {
       movedAt: () => firstTry?.() ?? -Infinity,
       signal: this.#releasing.signal,
     })

@@ -116,7 +116,7 @@ export class Deployment {
     const { stream, server } = this.#routes.get(key) as Route
     const wasFollowed = stream.isFollowed
     stream.followers.set(follower, use)
-    if (!wasFollowed) server?.link?.reader.resume(stream)
+    if (!wasFollowed) server?.link?.poller.resume(stream)
     if (!use.isIdle) server?.onReader(stream)
   }
 

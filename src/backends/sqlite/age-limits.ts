@@ -100,7 +100,7 @@ export class AgeLimits {
       `expired events stay in the file, because the stored state of ${names.slice(0, 10).map(quoted).join(', ')} lacks them. ` +
       'Create that projection, or delete its state with bus.trim(bus.earliestAvailableId - 1, { force: true })'
     const error = createError('projection_behind', message, { names })
-    for (const reader of [...log.readers]) reader.report({ type: 'callback_error', error })
+    for (const member of [...log.members]) member.report({ type: 'callback_error', error })
   }
 
   stop(): void {

@@ -3,7 +3,7 @@
 import { joinProbeGroup, type Membership } from '../../util/probe-group.ts'
 import { after } from '../../util/timer.ts'
 import { errorOf, isTooLarge } from './errors.ts'
-import type { LogReader, OpenLog } from './open-log.ts'
+import type { LogMember, OpenLog } from './open-log.ts'
 import type { Tables } from './tables.ts'
 
 /** A smaller row could fit into a page that has space left, in a file that cannot grow. */
@@ -26,7 +26,7 @@ export class Health {
   readonly #tables: Tables
   readonly #fileName: string
   readonly #faults = new Map<Cause, Fault>()
-  readonly #told = new Map<LogReader, OpenLog>()
+  readonly #told = new Map<LogMember, OpenLog>()
 
   constructor(tables: Tables, fileName: string) {
     this.#tables = tables
@@ -61,18 +61,18 @@ export class Health {
 
   recover(cause: Cause): void {
     if (!this.#forget(cause)) return
-    for (const reader of [...(typeof cause === 'string' ? this.#told.keys() : cause.readers)]) {
-      const log = this.#told.get(reader)
+    for (const member of [...(typeof cause === 'string' ? this.#told.keys() : cause.members)]) {
+      const log = this.#told.get(member)
       if (!log || !this.isAvailableTo(log)) continue
-      this.#told.delete(reader)
-      reader.report({ type: 'backend_available' })
+      this.#told.delete(member)
+      member.report({ type: 'backend_available' })
     }
   }
 
   /** A bus has closed. */
-  leave(log: OpenLog, reader: LogReader): void {
-    this.#told.delete(reader)
-    if (log.readers.size === 0) this.recover(log)
+  leave(log: OpenLog, member: LogMember): void {
+    this.#told.delete(member)
+    if (log.members.size === 0) this.recover(log)
   }
 
   clear(): void {
@@ -117,10 +117,10 @@ export class Health {
   #tell(logs: readonly OpenLog[], cause: unknown): void {
     const error = errorOf(cause, this.#fileName)
     for (const log of logs) {
-      for (const reader of [...log.readers]) {
-        if (this.#told.has(reader) || this.isAvailableTo(log)) continue
-        this.#told.set(reader, log)
-        reader.report({ type: 'backend_unavailable', error })
+      for (const member of [...log.members]) {
+        if (this.#told.has(member) || this.isAvailableTo(log)) continue
+        this.#told.set(member, log)
+        member.report({ type: 'backend_unavailable', error })
       }
     }
   }

@@ -33,7 +33,7 @@ export class ResponseWriter {
   readonly #drainable: Drainable | undefined
   #onFinish: (() => void) | undefined
 
-  /** Unless `body.isLive`, the response shares the event loop with other backlogs. */
+  /** Unless `body.isLive`, the response shares the event loop with other bulk transfers. */
   constructor(res: NodeResponse, body: Paced) {
     this.res = res as ServerResponse
     this.#session = (res as Http2ServerResponse).stream?.session

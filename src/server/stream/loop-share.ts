@@ -1,8 +1,8 @@
 /*
  * Shares the event loop among all streams of a process, so that requests and timers get their turn. Two kinds of work could hold it:
  *
- * - *A backlog*, such as a replay, whose client takes bytes as fast as they come. Backlogs get a millisecond per turn. Live
- *   events are never a backlog, or a publisher would outrun clients that keep up.
+ * - *A bulk transfer*, such as a replay, whose client takes bytes as fast as they come. These get a millisecond per turn. Live
+ *   events are never one, or a publisher would outrun clients that keep up.
  * - *Fan-out*, which takes a system call per client. It gets a number of writes per turn. The other streams wait in line, and the
  *   events that arrive meanwhile leave in the same write. Writes are counted and not timed, since runtimes defer the system call.
  */
@@ -10,7 +10,7 @@
 import { afterTurn, dropsTurns } from '../../util/after-turn.ts'
 import { now } from '../../util/timer.ts'
 
-const BACKLOG_MS = 1
+const TRANSFER_MS = 1
 /** About two milliseconds of system calls. */
 const WRITES_PER_TURN = 128
 /** While no more streams than this write in a turn, none has to wait. */
@@ -40,9 +40,9 @@ export class LoopShare {
   readonly #nextTurn: (callback: () => void) => void
   readonly #postponesWrites = !dropsTurns()
   #turn = 0
-  /** When the first backlog continued in this turn. */
+  /** When the first bulk transfer continued in this turn. */
   #startedAt: number | undefined
-  #backlogs: [callback: () => void, body: Paced | undefined][] = []
+  #transfers: [callback: () => void, body: Paced | undefined][] = []
   /** The writes in this turn that did not wait, and the streams that made them. */
   #writes = 0
   #writers = 0
@@ -55,16 +55,16 @@ export class LoopShare {
     this.#nextTurn = nextTurn
   }
 
-  /** Continues a backlog: now if there is time left in this turn, else in a later one, in the order of the calls, or once it is live. */
+  /** Continues a bulk transfer: now if there is time left in this turn, else in a later one, in the order of the calls, or once it is live. */
   enter(callback: () => void, body?: Paced): void {
     if (body?.isLive) return void callback()
     if (this.#startedAt === undefined) {
       this.#startedAt = now()
       this.#requestTurn()
     }
-    if (now() - this.#startedAt < BACKLOG_MS) callback()
+    if (now() - this.#startedAt < TRANSFER_MS) callback()
     else {
-      this.#backlogs.push([callback, body])
+      this.#transfers.push([callback, body])
       this.ensureTurn()
     }
   }
@@ -87,7 +87,7 @@ export class LoopShare {
 
   /** Requests a turn if a stream waits for one. This also replaces a request that the runtime has dropped. */
   ensureTurn(): void {
-    if (this.#waiting > 0 || this.#backlogs.length > 0) this.#requestTurn()
+    if (this.#waiting > 0 || this.#transfers.length > 0) this.#requestTurn()
   }
 
   #requestTurn(): void {
@@ -95,12 +95,12 @@ export class LoopShare {
   }
 
   readonly #beginTurn = (): void => {
-    const backlogs = this.#backlogs
+    const transfers = this.#transfers
     this.#turn++
     this.#writes = this.#writers = 0
     this.#startedAt = undefined
-    this.#backlogs = []
-    for (const [callback, body] of backlogs) this.enter(callback, body)
+    this.#transfers = []
+    for (const [callback, body] of transfers) this.enter(callback, body)
     this.#serveLines()
     this.ensureTurn()
   }

@@ -12,7 +12,7 @@ import { busLike } from '../../support/http/surfaces.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 import { until } from '../../support/until.ts'
 
-// Backlogs share a millisecond per turn. On a real clock, it could run out between a stream and its twin.
+// Bulk transfers share a millisecond per turn. On a real clock, it could run out between a stream and its twin.
 beforeEach(() => void vi.useFakeTimers({ toFake: ['performance', 'Date', 'setTimeout', 'clearTimeout'] }))
 afterEach(() => void vi.useRealTimers())
 

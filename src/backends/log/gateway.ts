@@ -52,7 +52,7 @@ export interface Driver extends SharedLog {
   checkWritable?(): Promise<void>
 }
 
-export class Backend {
+export class Gateway {
   readonly log: Driver
   readonly health: Health = new Health(this)
   readonly timeoutMs: number

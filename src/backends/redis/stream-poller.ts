@@ -26,7 +26,7 @@ const STREAMS_PER_MS = 50
 /** Streams, and the ID after which to read each. */
 type Positions = ReadonlyMap<WatchedStream, number>
 
-interface ReaderHost {
+interface PollerHost {
   readonly streams: ReadonlyMap<string, WatchedStream>
   /** Sends on the connection for commands. */
   readonly send: Send
@@ -35,10 +35,10 @@ interface ReaderHost {
   onCrossSlot(): void
 }
 
-export class StreamReader {
+export class StreamPoller {
   /** Streams without a subscription. */
   readonly unsubscribed = new Set<WatchedStream>()
-  readonly #host: ReaderHost
+  readonly #host: PollerHost
   #readAllUntil = 0
   #isRunning = false
   #isStopped = false
@@ -49,7 +49,7 @@ export class StreamReader {
   /** The stream that filled the last page. The next page starts after it, so that it cannot starve the others. */
   #lastServed: string | undefined
 
-  constructor(host: ReaderHost) {
+  constructor(host: PollerHost) {
     this.#host = host
   }
 
@@ -101,19 +101,19 @@ export class StreamReader {
     if (this.#isStopped) return
     this.#isRunning = true
     const connection = this.#host.connect()
-    // A lost connection stops this reader.
+    // A lost connection stops this poller.
     await connection.ready.catch(() => this.stop())
     const send: Send = (args) => connection.send(args)
-    let hasBacklog = true
+    let hasMore = true
     while (!this.#isStopped) {
       const positions = positionsOf(this.#isReadingAll ? this.#host.streams.values() : this.unsubscribed)
       if (positions.size === 0) break
       this.#blockedOn = positions
-      hasBacklog ||= this.#latecomers.size > 0
+      hasMore ||= this.#latecomers.size > 0
       this.#latecomers.clear()
-      hasBacklog = await this.#attempt(
+      hasMore = await this.#attempt(
         positions,
-        hasBacklog ? this.#readPage(send, positions) : this.#wait(send, positions),
+        hasMore ? this.#readPage(send, positions) : this.#wait(send, positions),
       )
     }
     connection.close()

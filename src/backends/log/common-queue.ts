@@ -1,13 +1,13 @@
 /*
  * The pending publishes of all buses that have the same server and the same `timeoutMs`. One bus's publishes may wait past that timeout
- * for the batches of the others. A bus with another timeout has another backlog, so a short timeout stays a deadline beside a burst.
+ * for the batches of the others. A bus with another timeout has another queue, so a short timeout stays a deadline beside a burst.
  */
 
 import { type MovedAt, RequestLine } from './request-line.ts'
 
-const backlogsByServer = /* @__PURE__ */ new WeakMap<object, Map<number, CommonBacklog>>()
+const queuesByServer = /* @__PURE__ */ new WeakMap<object, Map<number, CommonQueue>>()
 
-export class CommonBacklog {
+export class CommonQueue {
   /** The last progress of any of its buses. */
   progressAt = -Infinity
   readonly #batches = new RequestLine()
@@ -18,12 +18,12 @@ export class CommonBacklog {
   #peak = 0
   #hasOverdue = false
 
-  /** The caller must `add` a publish at once. The backlog ends when it is empty again. */
-  static of(server: object, timeoutMs: number): CommonBacklog {
-    const backlogs = backlogsByServer.get(server) ?? new Map<number, CommonBacklog>()
-    const backlog = backlogs.get(timeoutMs) ?? new CommonBacklog(timeoutMs, () => backlogs.delete(timeoutMs))
-    backlogsByServer.set(server, backlogs.set(timeoutMs, backlog))
-    return backlog
+  /** The caller must `add` a publish at once. The queue ends when it is empty again. */
+  static of(server: object, timeoutMs: number): CommonQueue {
+    const queues = queuesByServer.get(server) ?? new Map<number, CommonQueue>()
+    const queue = queues.get(timeoutMs) ?? new CommonQueue(timeoutMs, () => queues.delete(timeoutMs))
+    queuesByServer.set(server, queues.set(timeoutMs, queue))
+    return queue
   }
 
   private constructor(timeoutMs: number, onEmpty: () => void) {
