@@ -8,7 +8,7 @@ export type Overflow = Omit<ClientEvicted['data'], 'droppedAfter'>
 export type ReaderState =
   /** The hub offers each one. A reader starts here, and each other state leads back here. */
   | { readonly name: 'live' }
-  /** Like `live`, but faster in a crowd: the backlog is a view of the run. Ends when the run does, or a read finds nothing. */
+  /** Like `live`, but faster in a crowd: the backlog is a view of the run. Ends when the run does, or a read has to wait. */
   | { readonly name: 'shared'; readonly run: SharedRun; readonly place: number }
   /** They are ignored until a shared log has checked the cursor, which may be ahead of them. The replay then includes them. */
   | { readonly name: 'held' }

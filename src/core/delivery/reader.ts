@@ -160,8 +160,8 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
     for (;;) {
       const reading = this.#reading
       if (!reading && this.#backlog.isEmpty) {
-        // A read may wait now, and so needs each event to be offered.
-        this.#intake.leaveRun()
+        // A read that waits needs each event to be offered.
+        if (this.#reads.isWaiting) this.#intake.leaveRun()
         if (this.#catchUp()) continue
         return NOTHING
       }
