@@ -145,3 +145,9 @@ it('a subscription that no bus of this package made is refused', () => {
   const bus = { subscribe: () => ({}) } as unknown as BusLike
   expect(() => hubOf(bus)).toThrow(expect.objectContaining({ code: 'invalid_argument' }))
 })
+
+it('a wrapper that replaces the signal keeps no subscriber for a lookup of its hub', () => {
+  const bus = new EventBus()
+  hubOf({ subscribe: () => bus.subscribe() } as unknown as BusLike)
+  expect(bus.subscriberCount).toBe(0)
+})
