@@ -160,7 +160,8 @@ function inMemory({ clients }) {
 function withUsers() {
   const bus = new EventBus()
   let users = 0
-  return roomOf(bus, (req, res) => serveSse(bus, req, res, { user: ++users }))
+  // The raw clients do not return after a handover, which comes within a minute by default.
+  return roomOf(bus, (req, res) => serveSse(bus, req, res, { user: ++users, maxDurationMs: 3_600_000 }))
 }
 
 function overChannels() {

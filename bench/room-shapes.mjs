@@ -84,8 +84,8 @@ async function prepare({ start, clients, protocol, rooms, bytes, rate, isQuick }
 }
 
 function route(name, optionsFor) {
-  const create = () => {
-    const rooms = new BusRegistry()
+  const create = ({ clients }) => {
+    const rooms = new BusRegistry({ busOptions: { maxSubscribers: clients } })
     return {
       subscribe: (req, res) => serveSse(rooms.get(req.url), req, res, optionsFor(rooms.get(req.url))),
       publish: (event, url) => rooms.get(url).publish(event),
