@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
+import type { Frame, Subscription } from '../../src/index.ts'
 import { busWith, publish } from '../support/bus/bus.ts'
-import { complete, notationOf, resync, warning } from '../support/bus/frames.ts'
+import { complete, notationOf, range, resync, warning } from '../support/bus/frames.ts'
 import { settled } from '../support/bus/reading.ts'
 
 type Batches = AsyncIterator<Parameters<typeof notationOf>[0][], unknown>
@@ -52,6 +53,22 @@ describe('batches()', () => {
     expect(await batches.next()).toEqual({ value: undefined, done: true })
   })
 
+  it('ends the subscription when it is disposed of', async () => {
+    const bus = busWith(0)
+    const subscription = bus.subscribe()
+    publish(bus, 2)
+    await subscription.batches()[Symbol.asyncDispose]()
+    expect([subscription.closed, subscription.queued, bus.subscriberCount]).toEqual([true, 0, 0])
+  })
+
+  it('catches up after an overflow once its iterator was taken, as by Readable.from', async () => {
+    const bus = busWith(0)
+    const subscription = bus.subscribe({ warnings: false })
+    const batches = subscription.batches()[Symbol.asyncIterator]()
+    publish(bus, 300)
+    expect([await batch(batches), await batch(batches)].flat()).toEqual(range(1, 300))
+  })
+
   it('gives arrays that the reader owns: changing one changes nothing else', async () => {
     const bus = busWith(0)
     const batches = bus.subscribe().batches()
@@ -73,6 +90,22 @@ describe('overlapping reads', () => {
     publish(bus, 3)
     await Promise.all(reads)
     expect(order).toEqual([0, 1, 2])
+  })
+
+  it('are not overtaken if a filter has made one during the replay', async () => {
+    const bus = busWith(1)
+    const reads: Promise<IteratorResult<Frame>>[] = []
+    const subscription: Subscription = bus.subscribe({
+      lastEventId: 0,
+      filter({ id }) {
+        if (id === 1) reads.push(subscription.next())
+        return id > 1
+      },
+    })
+    publish(bus, 2)
+    expect(subscription.tryNext()?.type).toBe('replay_complete')
+    reads.push(subscription.next())
+    expect((await Promise.all(reads)).map(({ value }) => value.id)).toEqual([2, 3])
   })
 
   it('all settle when the stream ends, however many there are', async () => {

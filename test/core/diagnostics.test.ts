@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { EventBus } from '../../src/index.ts'
-import { abortListeners, busWith, publish } from '../support/bus/bus.ts'
+import { abortListeners, busWith, observedBus, publish } from '../support/bus/bus.ts'
 import { complete, DONE } from '../support/bus/frames.ts'
 import { framesOf, take } from '../support/bus/reading.ts'
 
@@ -105,6 +105,13 @@ describe('stats()', () => {
 })
 
 describe('a label', () => {
+  it('is no key of a diagnostic if the subscriber has none', () => {
+    const { bus, reports } = observedBus()
+    bus.subscribe({ maxQueued: 1 })
+    publish(bus, 2)
+    expect(reports.map((report) => 'label' in report)).toEqual([false, false])
+  })
+
   it('names its subscriber in diagnostics and statistics', () => {
     const labels: unknown[] = []
     const bus = new EventBus({

@@ -249,3 +249,16 @@ describe('publishing from the data', () => {
     expect(await framesOf(subscription)).toEqual([DONE])
   })
 })
+
+it('a bus that a filter has ended replays at maxSubscribers, although its subscribers have yet to close', async () => {
+  const bus = busWith(0, { maxSubscribers: 1 })
+  const late: Subscription[] = []
+  bus.subscribe({
+    filter() {
+      bus.end()
+      return late.push(bus.subscribe({ lastEventId: 0 })) > 0
+    },
+  })
+  publish(bus, 1)
+  expect(await Promise.all(late.map(framesOf))).toEqual([[1, complete(1, 1), DONE]])
+})
