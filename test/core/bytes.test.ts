@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { EventBus } from '../../src/index.ts'
-import { busWith, publish, sizeOf } from '../support/bus/bus.ts'
+import { spareNewestWhile } from '../../src/bus-internals/hub-of.ts'
+import { BusRegistry, EventBus } from '../../src/index.ts'
+import { busWith, publish, publishBytes, sizeOf } from '../support/bus/bus.ts'
 
 const capped = (maxRingBytes = 1_000_000) => new EventBus({ maxRingBytes })
 
@@ -68,6 +69,47 @@ describe("an event's size is the UTF-8 bytes of its envelope as JSON", () => {
     const subscriptions = [bus.subscribe(), bus.subscribe({ maxQueuedBytes: 5000 })]
     bus.publish({ type: 'a', data: 'ä€😀' })
     for (const subscription of subscriptions) expect(subscription.queuedBytes).toBe(bus.stats().ringBytes)
+  })
+})
+
+it('a bus without a byte limit measures no event, not even one that it evicts', () => {
+  expect(busWith(3, { ringSize: 1 }).stats()).toMatchObject({ ringEvents: 1, ringBytes: 0 })
+})
+
+it('an event that is spared from maxRingBytes evicts nothing until it counts', () => {
+  const bus = capped(250)
+  const enforce = spareNewestWhile(bus, () => true)
+  for (const bytes of [100, 100, 200]) publishBytes(bus, bytes)
+  expect(bus.stats().ringBytes).toBe(400)
+  enforce()
+  expect(bus.stats().ringBytes).toBe(200)
+})
+
+describe("a registry's totalBytes", () => {
+  it('falls with a trim and with a close', () => {
+    using rooms = new BusRegistry({ maxTotalBytes: 1e6 })
+    const bus = rooms.get('room')
+    for (let n = 0; n < 4; n++) publishBytes(bus, 100)
+    const { totalBytes } = rooms.stats()
+    expect(totalBytes).toBeGreaterThan(400)
+    bus.trim(2)
+    expect(rooms.stats().totalBytes).toBe(totalBytes / 2)
+    bus.close()
+    expect(rooms.stats().totalBytes).toBe(0)
+  })
+
+  it('includes what a toJSON publishes while the events from create are measured', () => {
+    const bus = new EventBus()
+    class Noisy {
+      toJSON() {
+        publishBytes(bus, 100)
+        return 0
+      }
+    }
+    bus.publish({ type: 'a', data: new Noisy() })
+    using rooms = new BusRegistry({ maxTotalBytes: 1e6, create: () => bus })
+    const ringBytes = 100 + sizeOf({ id: 1, v: 1, type: 'a', data: 0 })
+    expect(rooms.get('room').stats()).toMatchObject({ ringEvents: 2, ringBytes })
   })
 })
 

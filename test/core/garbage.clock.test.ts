@@ -29,6 +29,25 @@ describe('payloads out of the ring are collectable', () => {
     bus.trim()
     expect(await watched.alive()).toEqual([])
   })
+
+  it('after close, while the bus is still held', async () => {
+    const bus = busWith(0)
+    const watched = new Watched()
+    publishWatched(bus, watched, 3)
+    bus.close()
+    expect([await watched.alive(), bus.lastEventId]).toEqual([[], 3])
+  })
+})
+
+it('a ring that was emptied takes no memory for its slots', async () => {
+  await collect()
+  const before = process.memoryUsage().heapUsed
+  const bus = busWith(100_000, { ringSize: 100_000 })
+  bus.trim()
+  await collect()
+  // They would take 800 kB.
+  expect(process.memoryUsage().heapUsed - before).toBeLessThan(400_000)
+  expect(bus.lastEventId).toBe(100_000)
 })
 
 describe('what a subscriber holds', () => {

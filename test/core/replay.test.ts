@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from 'vitest'
 import { busWith, publish } from '../support/bus/bus.ts'
-import { complete, range } from '../support/bus/frames.ts'
+import { complete, range, resync } from '../support/bus/frames.ts'
 import { framesOf, take } from '../support/bus/reading.ts'
 
 describe('a replay is complete', () => {
@@ -24,6 +24,26 @@ describe('a replay is complete', () => {
     bus.publish({ type: 'huge', data: 'x'.repeat(2000) })
     expect(bus.stats().ringEvents).toBe(0)
     expect(await framesOf(subscription)).toEqual([1, 2, 3, complete(3, 3), 4])
+  })
+})
+
+describe('a trim during a replay', () => {
+  it('joins a gap that is still unread, which is counted once', async () => {
+    const bus = busWith(6, { ringSize: 4, onDiagnostic() {} })
+    const subscription = bus.subscribe({ lastEventId: 0 })
+    bus.trim(4)
+    expect(await framesOf(subscription)).toEqual([resync('ring_evicted', 0, 5), 5, 6, complete(2, 6)])
+    expect(bus.stats().resyncs).toBe(1)
+  })
+
+  it('by its own filter deletes the event in question too', async () => {
+    const bus = busWith(3, { onDiagnostic() {} })
+    const filter = ({ id }: { id: number }) => {
+      if (id === 2) bus.trim(2)
+      return true
+    }
+    const frames = await framesOf(bus.subscribe({ lastEventId: 0, filter }))
+    expect(frames).toEqual([1, resync('ring_evicted', 1, 3), 3, complete(2, 3)])
   })
 })
 
