@@ -48,7 +48,7 @@ export class Intake {
   /** The event that did not fit. The filter has passed it, and must not be called with it again. */
   refused: BusEvent | undefined
   #state = LIVE
-  /** Like `reachedId`, except that it advances only with the events that are offered here. */
+  /** Like `reachedId`, except that it does not advance with filtered events. */
   #judgedId: number
   /** The next event that reaches the warning level brings a warning. */
   #isArmed = true
@@ -151,11 +151,7 @@ export class Intake {
     const { filter } = this.#options
     if (filter && filter.onFound !== true) {
       const passed = this.passes(event, filter.onFound)
-      if (this.isClosed || this.#state !== LIVE) return
-      if (!passed) {
-        this.#judgedId = event.id
-        return
-      }
+      if (!passed || this.isClosed || this.#state !== LIVE) return
     }
     // The usual case, kept short enough for the compiler to inline it into the fan-out: a sixth of a delivery.
     if (this.#isArmed && bytes === 0 && this.#backlog.size < this.#uneventfulSize) this.#add(event, 0)
@@ -217,7 +213,6 @@ export class Intake {
     if (isHigh && this.#isArmed && warnings) {
       const warning = controlFrame('slow_client_warning', { lastEventId: event.id, ...this.figures })
       backlog.addControlFrame(warning)
-      this.#reads.serve()
       this.#hub.announce('warned', warning, label)
     }
     // An event that fills the queue by itself does not arm it again: its reader is not slow.

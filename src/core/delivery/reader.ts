@@ -199,11 +199,8 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
     return size > 0 && !hasControlFrames && !this.#reading && !this.#intake.isClosed && this.#reads.isIdle
   }
 
-  #takeReplayed(reading: Reading): Frame | undefined {
-    const { replay, overflow } = reading
+  #takeReplayed({ replay, overflow }: Reading): Frame | undefined {
     const frame = replay.next()
-    // The filter has closed this reader.
-    if (reading !== this.#reading) return undefined
     if (frame && this.#isFatal(frame)) {
       replay.position = frame.data.lastDeliveredId as number
       // What is queued lies beyond the gap.
@@ -222,15 +219,13 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
   resume(cursor: number, hasNoCursor: boolean): Replay {
     const replay = this.#hub.store.open(this, cursor, hasNoCursor)
     this.#reading = { replay }
-    this.lastDeliveredId = this.#intake.queuedId = cursor
+    this.lastDeliveredId = cursor
     return replay
   }
 
   startAfter(cursor: number, head: number): void {
     this.lastDeliveredId = cursor
-    if (!this.#intake.isHeld) return
-    this.#intake.enter(LIVE, head)
-    this.#intake.queuedId = cursor
+    if (this.#intake.isHeld) this.#intake.enter(LIVE, head)
   }
 
   wake(): void {
@@ -354,7 +349,6 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
     const droppedAfter = (this.#backlog.find(({ id }) => id !== undefined)?.id as number) - 1
     // An evicted reader must not try to catch up, which would evict it again.
     this.#intake.enter(this.evicted ? LIVE : { name: 'behind', overflow }, droppedAfter)
-    this.#intake.queuedId = droppedAfter
     this.#backlog.dropFromFirstEvent()
     this.#nextReading?.replay.close()
     this.#nextReading = undefined

@@ -45,10 +45,9 @@ export class EventAges {
     const oldest = this.#oldest
     while ((this.#times[this.#oldest] ?? Infinity) <= limit) this.#oldest++
     if (this.#oldest === oldest) return
-    const toId = (this.#firstIds[this.#oldest] ?? this.#ring.lastId + 1) - 1
     this.#untimedLeft = 0
     this.#compact()
-    this.#ring.trim(toId)
+    this.#ring.trim((this.#firstIds[this.#oldest] ?? Infinity) - 1)
   }
 
   /** The ring has nothing left to delete. Replays in progress still call `expire`. */

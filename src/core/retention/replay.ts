@@ -90,7 +90,7 @@ export abstract class Replay {
   protected skipTo(id: number, epoch: string): void {
     const unread = this.resync
     this.withheld = undefined
-    if (!unread && this.hasNoCursor && this.#replayedCount === 0) {
+    if (this.hasNoCursor && this.#replayedCount === 0) {
       this.position = id
       return
     }

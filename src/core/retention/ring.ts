@@ -70,7 +70,7 @@ export class EventRing {
   /** log2 of a chunk's length. About the root of the ring's, which balances copying a chunk with copying the list of them. */
   readonly #shift: number
   readonly #mask: number
-  /** A chunk without events is dropped, so that a ring that was emptied takes no memory for its slots. */
+  /** A full-length chunk without events is dropped, so that a ring that was emptied takes no memory for its slots. */
   #chunks: readonly (Chunk | undefined)[] = []
   /** The slot of the next event. */
   #nextSlot = 0
@@ -134,18 +134,15 @@ export class EventRing {
 
   /**
    * Measures the events from now on, those that are retained included, and calls back after each `append`, `trim` and `clear`.
-   * There is one watcher at a time. Returns a function that removes it.
+   * A ring has at most one watcher, for the rest of its life.
    */
-  watch(watcher: (appendedBytes?: number) => void): () => void {
+  watch(watcher: (appendedBytes?: number) => void): void {
     // The first measurement calls `toJSON`, which may publish or close the bus. So the ring is read again for the sum.
     for (const event of this.eventsAfter(0)) sizeOf(event)
     let bytes = 0
     for (const event of this.eventsAfter(0)) bytes += sizeOf(event)
     this.bytes = bytes
     this.#watcher = watcher
-    return () => {
-      this.#watcher = undefined
-    }
   }
 
   /**
@@ -266,16 +263,14 @@ export class EventRing {
     this.#subtract(chunk[at] as BusEvent)
     chunk[at] = undefined
     if (this.#usage) this.usage()
-    const isLastOfChunk = at === this.#mask || slot === this.#ringSize - 1
-    // Unless the newest events have wrapped around into it.
-    if (isLastOfChunk && this.size + at < this.#ringSize) this.#setChunk(slot >> this.#shift, undefined)
+    // The chunk is empty now, unless the newest events have wrapped around into it.
+    if (at === this.#mask && this.size + at < this.#ringSize) this.#setChunk(slot >> this.#shift, undefined)
   }
 
   /** Deletes the events up to an ID, also for the replays in progress. */
   trim(toId: number): void {
     this.trimmedId = Math.max(this.trimmedId, Math.min(toId, this.lastId))
     this.#shedKeys?.deleteBefore(this.trimmedId + 1)
-    if (this.earliestId > this.trimmedId) return
     while (this.earliestId <= this.trimmedId) this.#deleteOldest()
     this.#keys?.deleteBefore(this.earliestId)
     this.#watcher?.()

@@ -9,8 +9,8 @@ import { EventRing } from './ring.ts'
 export interface Store extends RetainedRange {
   /** The events in memory. A budget may drop the oldest at any time, and a shared log replaces the ring after a gap. */
   readonly ring: EventRing
-  /** The bus's option, or `Infinity`. */
-  readonly maxAgeMs: number
+  /** Only on a shared log: the bus's option, or `Infinity`. */
+  readonly maxAgeMs?: number
   /** A replay of the events after `cursor` that are retained now. It needs `begin` or `place`. */
   open(reader: ReplayReader, cursor: number, hasNoCursor: boolean): Replay
   /** Delivers the events that it holds back until the end of the turn. */
@@ -28,12 +28,10 @@ export interface StoreOption {
 
 export class MemoryStore implements Store {
   readonly epoch: string
-  readonly maxAgeMs: number
   readonly ring: EventRing
 
   constructor(options: CheckedBusOptions, ring: EventRing = new EventRing(options)) {
     this.epoch = options.epoch
-    this.maxAgeMs = options.maxAgeMs
     this.ring = ring
   }
 

@@ -39,21 +39,18 @@ export class HistoryBudget {
     this.#maxBytes = maxBytes
   }
 
-  /** Charges for a ring from now on. The events that it has count as new. The returned function ends that. */
+  /** Charges for a ring from now on. The events that it has count as new. Call the returned function when its bus has replaced it. */
   add(ring: KeptRing): () => void {
     const account: Account = { ring: weakly(ring), events: 0, bytes: 0, entries: 0 }
     this.#finalizer?.register(ring, account)
-    const stopWatching = ring.watch((appendedBytes) => {
+    ring.watch((appendedBytes) => {
       if (appendedBytes === undefined) return this.#charge(account, ring)
       // It cannot be retained, and must not cost the other rings their events.
       if (memoryOf(1, appendedBytes) > this.#maxBytes) while (ring.size > 0) ring.dropOldest()
       this.#update(account, ring, Math.min(ring.size, 1))
     })
     this.#update(account, ring, ring.size)
-    return () => {
-      stopWatching()
-      this.#charge(account, undefined)
-    }
+    return () => this.#charge(account, undefined)
   }
 
   #update(account: Account, ring: KeptRing, newEvents: number): void {
