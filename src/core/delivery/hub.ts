@@ -11,7 +11,7 @@ import { callSafely } from '../../util/call-safely.ts'
 import type { BusLike, SubscribeOptions } from '../api/bus-like.ts'
 import type { BackendDiagnostic, BusStats, Diagnostic, SubscriberStats } from '../api/diagnostics.ts'
 import { SubscriberLimitExceededError } from '../api/errors.ts'
-import type { BusEvent, ControlFrame, EphemeralEvent, Frame, StateResyncRequired } from '../api/event.ts'
+import type { BusEvent, EphemeralEvent, Frame, StateResyncRequired } from '../api/event.ts'
 import { type CheckedBusOptions, checkSubscribeOptions } from '../api/options.ts'
 import { startCursor } from '../api/resuming.ts'
 import { type Draft, draftOf } from '../payload/draft.ts'
@@ -23,7 +23,7 @@ import { BusMemory } from './bus-memory.ts'
 import { HUB } from './hub-key.ts'
 import { printDiagnostic } from './print-diagnostic.ts'
 import { Reader } from './reader.ts'
-import type { ReaderHub } from './reader-hub.ts'
+import type { Announced, ReaderHub } from './reader-hub.ts'
 import { Subscribers } from './subscribers.ts'
 
 /** Returns the current bus of a name, and opens it if needed. Returns undefined once the name was deleted or its bus closed. */
@@ -35,6 +35,12 @@ type HubOptions = Omit<CheckedBusOptions, 'epoch' | 'startAfterId'>
 type AnyDiagnostic = Diagnostic | BackendDiagnostic
 export type DiagnosticHandler = (diagnostic: AnyDiagnostic) => unknown
 type Admitted = { readonly draft: Draft; readonly key: string | undefined }
+
+const COUNTS = {
+  client_evicted: 'evicted',
+  slow_client_warning: 'warned',
+  state_resync_required: 'resyncs',
+} as const
 
 export class Hub implements ReaderHub {
   readonly store: Store
@@ -240,13 +246,8 @@ export class Hub implements ReaderHub {
   }
 
   /** Counts and reports a control frame that a subscriber was given. */
-  announce(
-    count: 'evicted' | 'warned' | 'resyncs',
-    { type, data }: ControlFrame,
-    label?: string,
-    isHandled = false,
-  ): void {
-    this.#counts[count]++
+  announce({ type, data }: Announced, label?: string, isHandled = false): void {
+    this.#counts[COUNTS[type]]++
     this.report({ type, data, ...(label !== undefined && { label }) } as Diagnostic, isHandled)
   }
 
@@ -345,14 +346,9 @@ export class Hub implements ReaderHub {
   }
 }
 
-function statsOf({
-  queued,
-  queuedBytes,
-  lastDeliveredId,
-  isReplaying,
-  checkedOptions,
-}: Reader): SubscriberStats {
-  const { label, maxSize } = checkedOptions
+function statsOf(reader: Reader): SubscriberStats {
+  const { queued, queuedBytes, lastDeliveredId, isReplaying } = reader
+  const { label, maxSize } = reader.checkedOptions
   const stats = { queued, queuedBytes, maxQueued: maxSize, lastDeliveredId, replaying: isReplaying }
   return label === undefined ? stats : { ...stats, label }
 }

@@ -213,7 +213,7 @@ export class Intake {
     if (isHigh && this.#isArmed && warnings) {
       const warning = controlFrame('slow_client_warning', { lastEventId: event.id, ...this.figures })
       backlog.addControlFrame(warning)
-      this.#hub.announce('warned', warning, label)
+      this.#hub.announce(warning, label)
     }
     // An event that fills the queue by itself does not arm it again: its reader is not slow.
     this.#isArmed = !isHigh

@@ -1,7 +1,9 @@
 import type { Diagnostic } from '../api/diagnostics.ts'
-import type { ControlFrame } from '../api/event.ts'
+import type { ClientEvicted, SlowClientWarning, StateResyncRequired } from '../api/event.ts'
 import type { Store } from '../retention/store.ts'
 import type { BusMemory } from './bus-memory.ts'
+
+export type Announced = ClientEvicted | SlowClientWarning | StateResyncRequired
 
 /** The hub, as far as a reader needs it. */
 export interface ReaderHub {
@@ -13,10 +15,5 @@ export interface ReaderHub {
   readonly isDiscarded: boolean
   remove(reader: object): void
   report(diagnostic: Diagnostic): void
-  announce(
-    count: 'evicted' | 'warned' | 'resyncs',
-    frame: ControlFrame,
-    label?: string,
-    isHandled?: boolean,
-  ): void
+  announce(frame: Announced, label?: string, isHandled?: boolean): void
 }

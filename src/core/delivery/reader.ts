@@ -233,7 +233,7 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
   }
 
   announceGap(gap: StateResyncRequired): void {
-    if (!this.#isFatal(gap)) this.#hub.announce('resyncs', gap, this.#options.label)
+    if (!this.#isFatal(gap)) this.#hub.announce(gap, this.#options.label)
   }
 
   /** The store continues after a gap, or in another epoch. That is announced after the backlog. */
@@ -250,7 +250,7 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
     intake.queuedId = gap.data.earliestAvailableId - 1
     this.#backlog.addControlFrame(gap)
     this.#reads.serve()
-    this.#hub.announce('resyncs', gap, this.#options.label)
+    this.#hub.announce(gap, this.#options.label)
   }
 
   // Falling behind.
@@ -398,7 +398,7 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
     this.#intake.close(this.#intake.reachedId)
     this.#backlog.addControlFrame(eviction)
     this.close()
-    if (!wasEvicted) this.#hub.announce('evicted', eviction, label, handlesEviction)
+    if (!wasEvicted) this.#hub.announce(eviction, label, handlesEviction)
   }
 
   /** Drops all that is unread, and stays where it has got to. */
