@@ -44,6 +44,19 @@ it('a reader that reads an event during its fan-out is at that event', () => {
   expect(seen).toEqual([1, undefined, 1])
 })
 
+it('a reader that waits for the next event during a fan-out is at the one that it has read', () => {
+  const bus = busWith(0)
+  const [reader] = crowdOf(bus) as [Subscription]
+  const positions: number[] = []
+  duringFirstFanOut(bus, () => {
+    reader.tryNext()
+    void reader.next()
+    positions.push(reader.position)
+  })
+  publish(bus, 1)
+  expect(positions).toEqual([1])
+})
+
 it('an eviction reaches no other reader, and the evicted one keeps its queue', async () => {
   const bus = busWith(0)
   const [reader, other] = crowdOf(bus) as [Subscription, Subscription]

@@ -46,7 +46,15 @@ const TESTS = {
   'backends/sqlite': ['sqlite', 'test/extensions/registry/'],
   'bus-internals': [...BUS_TESTS, 'test/backends/log/', 'test/backends/sqlite/', 'test/server/web/'],
   client: ['test/extensions/state/', 'test/integrations/fetch/'],
-  core: [...BUS_TESTS, 'test/wire/', 'test/backends/log/', 'test/server/web/', 'test/backends/sqlite/'],
+  core: [
+    ...BUS_TESTS,
+    'test/wire/',
+    'test/backends/log/',
+    'test/backends/sqlite/',
+    'test/server/web/',
+    'test/server/session/closing-bus',
+    'test/server/stream/small-queues',
+  ],
   extensions: [...BUS_TESTS, 'test/server/web/snapshot'],
   'integrations/acp': SHARED_TESTS,
   'integrations/fetch': [

@@ -95,6 +95,7 @@ export class Backlog {
     return true
   }
 
+  /** Includes control frames. Unlike `clear`, it may be called while shared. */
   takeAll(): Frame[] {
     const frames = this.#head === 0 && !this.#isShared ? this.#frames : this.#frames.slice(this.#head)
     if (this.#isShared) this.#head = this.#frames.length

@@ -41,7 +41,7 @@ export class Intake {
   isClosed = false
   /** The last event that a closed reader may still get. */
   finalId = Infinity
-  /** The last event that has passed the filter and found room. An eviction for a full backlog reports it. */
+  /** The last event in a backlog that is full, which an eviction reports. It may be out of date at other times. */
   queuedId = 0
   /** The epoch of the live events, whereas the reader's is that of the delivered ones. */
   epoch: string
@@ -131,7 +131,7 @@ export class Intake {
   leaveRun(): void {
     const state = this.#state
     if (state.name !== 'shared') return
-    this.#judgedId = this.queuedId = this.reachedId
+    this.#judgedId = this.reachedId
     this.#state = LIVE
     this.#backlog.unshare()
     state.run.leave(state.place)

@@ -7,10 +7,9 @@
  *     lastDeliveredId     the last event that a read has returned
  *     position            the same, but past the filtered and lost events after it: where to resume
  *       ...replay, backlog...
- *     intake.queuedId     the last event that was added to the backlog
- *     intake.reachedId    the same, but past the filtered events after it: where a catch-up starts
+ *     intake.reachedId    the last event that was queued, filtered or left to an open replay: where a catch-up starts
  *       ...events left in the store, while it is behind...
- *     intake.finalId      once it is closed, where a catch-up ends
+ *     intake.finalId      the last event that it may get: `Infinity` until it is closed
  *
  * It closes only through `close`, which frees its slot and its abort listener. What it had by then can still be read, unless that is
  * discarded. Filters and diagnostics are user code, and may publish, read or close at any call.
@@ -96,6 +95,7 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
     return this.#backlog.bytes
   }
 
+  /** False again as soon as the replay that catches up is open. */
   get isBehind(): boolean {
     return this.#intake.state.name === 'behind'
   }
@@ -196,7 +196,7 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
   /** The backlog has only events, and comes next: the usual case, without which a delivery takes 1.1 times as long, and 1.6 in a batch. */
   #isPlain(): boolean {
     const { size, hasControlFrames } = this.#backlog
-    return size > 0 && !hasControlFrames && !this.#reading && !this.#intake.isClosed && this.#reads.isIdle
+    return size > 0 && !hasControlFrames && !this.#reading && !this.#intake.isClosed && !this.#reads.isWaiting
   }
 
   #takeReplayed({ replay, overflow }: Reading): Frame | undefined {
@@ -269,7 +269,7 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
 
   /** Does not wait for the next read to evict, since a reader that has gone would keep its slot for ever. */
   onMissed(): void {
-    if (this.#options.onEvicted || !this.#isPassed) return
+    if (this.#options.onEvicted || !this.#hasLostNextEvent) return
     // A reader that hangs would keep alive the ring as it was.
     if (this.#reading?.overflow) this.#reading.replay.release()
     this.#evict(this.#intake.reachedId, this.#overflow as Overflow)
@@ -294,7 +294,7 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
     if (!this.#hasMissed) return
     const { reachedId, finalId } = intake
     const overflow = this.#overflow as Overflow
-    if (this.#options.onEvicted !== 'resume' && this.#isPassed) {
+    if (this.#options.onEvicted !== 'resume' && this.#hasLostNextEvent) {
       this.#evict(reachedId, overflow)
       return
     }
@@ -320,8 +320,7 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
     return this.isBehind && this.#intake.reachedId < this.#intake.finalId
   }
 
-  /** The store has dropped the first event that it has missed. */
-  get #isPassed(): boolean {
+  get #hasLostNextEvent(): boolean {
     return this.#intake.reachedId + 1 < this.#hub.store.earliestAvailableId
   }
 

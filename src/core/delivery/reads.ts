@@ -39,11 +39,6 @@ export class Reads<T> {
     this.#feed = feed
   }
 
-  /** Whether a new read would get the feed's next value. */
-  get isIdle(): boolean {
-    return this.#first === undefined && !this.#isTaking && this.#failure === undefined
-  }
-
   get isWaiting(): boolean {
     return this.#first !== undefined
   }
