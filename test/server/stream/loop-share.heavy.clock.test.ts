@@ -53,9 +53,7 @@ describe('a turn of the event loop', () => {
     onTestFinished(() => void vi.unstubAllGlobals())
     const loop = new LoopShare(() => {})
     const room = {}
-    const allowed = Array.from({ length: 1000 }, () =>
-      loop.mayWrite({ lastTurn: -1, heldBytes: 0, onTurn() {} }, room),
-    )
+    const allowed = Array.from({ length: 1000 }, () => loop.mayWrite({ lastTurn: -1, onTurn() {} }, room))
     expect(allowed.every(Boolean)).toBe(!isAwaited)
   })
 
@@ -63,11 +61,7 @@ describe('a turn of the event loop', () => {
     const turns = new Set<() => void>()
     const loop = new LoopShare((callback) => turns.add(callback))
     const [room, served] = [{}, [] as number[]]
-    const writers = Array.from({ length: count }, (_, n) => ({
-      lastTurn: -1,
-      heldBytes: 0,
-      onTurn: () => served.push(n),
-    }))
+    const writers = Array.from({ length: count }, (_, n) => ({ lastTurn: -1, onTurn: () => served.push(n) }))
     for (let burst = 0; burst < 3; burst++) {
       for (const writer of writers) if (loop.mayWrite(writer, room)) writer.onTurn()
       expect(served).toHaveLength(128)
