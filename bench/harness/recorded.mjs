@@ -1,7 +1,6 @@
 /** Reads figures and their machines back from results.md, which is their only copy. */
 import { readFileSync } from 'node:fs'
 import { loadVariants } from './benchmark.mjs'
-import { UNKNOWN_MACHINE } from './report.mjs'
 import { FULL_RESULTS } from './results.mjs'
 import { fail } from './tools.mjs'
 
@@ -29,8 +28,7 @@ function readTables() {
   let section
   for (const line of readFileSync(FULL_RESULTS, 'utf8').split(/\r?\n/)) {
     const [, file, machine] = line.match(/^From `(.+?)`, on (.+):$/) ?? []
-    if (file)
-      tables.push({ file, section, machine: machine === UNKNOWN_MACHINE ? undefined : machine, lines: [] })
+    if (file) tables.push({ file, section, machine, lines: [] })
     else if (line.startsWith('## ')) section = line.slice(3)
     else if (line.startsWith('| ')) tables.at(-1).lines.push(line.slice(2, -2).split(' | '))
   }

@@ -42,8 +42,6 @@ const PEERS = [
 const LEAD_PERCENT = 5
 const NOISE_PERCENT = 20
 
-export const UNKNOWN_MACHINE = 'a machine that was not recorded'
-
 const SINGULAR = { timers: 'timer', bytes: 'byte' }
 
 const RATIOS = `Parentheses give our result divided by the other. Lower is better, except for events/s.
@@ -116,7 +114,7 @@ export function toMarkdown({ command, machine, quick, rows, failed }) {
 export function toPage({ rows, charts }) {
   const headlines = rows.filter(({ isHeadline }) => isHeadline)
   const leads = wherePeersLead(rows)
-  const machines = [...new Set([...headlines, ...leads].flatMap(({ machine }) => machine ?? []))]
+  const machines = [...new Set([...headlines, ...leads].map(({ machine }) => machine))]
   const blocks = [
     '# Benchmarks',
     RATIOS,
@@ -144,7 +142,7 @@ export function toFullResults(rows) {
 function tablesByFile(rows) {
   return [...new Set(rows.map(({ file }) => file))].flatMap((file) => {
     const own = rows.filter((row) => row.file === file)
-    return [`From \`${file}\`, on ${own[0].machine ?? UNKNOWN_MACHINE}:`, table(own)]
+    return [`From \`${file}\`, on ${own[0].machine}:`, table(own)]
   })
 }
 
@@ -172,7 +170,7 @@ function table(rows, machines) {
   if (machines) {
     headers.push('[Machine](#method)')
     for (const [index, { machine }] of rows.entries()) {
-      body[index].push(machine ? machines.indexOf(machine) + 1 : 'Unknown')
+      body[index].push(machines.indexOf(machine) + 1)
     }
   }
   const line = (cells) => `| ${cells.join(' | ')} |`
