@@ -82,3 +82,20 @@ it('a read that a filter makes at the end of a replay gets the first queued even
   const frames = [first, ...(await Promise.all(reads)).map(({ value }) => value)]
   expect(frames.map((frame) => frame && notationOf(frame))).toEqual([complete(0), 2, 3])
 })
+
+it('a read that a filter has made is answered before a burst can fill the queue', () => {
+  const { bus } = observedBus()
+  publish(bus, 1)
+  const subscription: Subscription = bus.subscribe({
+    lastEventId: 0,
+    maxQueued: 4,
+    filter({ id }) {
+      if (id === 1) void subscription.next()
+      return id > 1
+    },
+  })
+  publish(bus, 1)
+  subscription.tryNext()
+  publish(bus, 4)
+  expect([subscription.lastDeliveredId, subscription.queued, subscription.evicted]).toEqual([2, 4, false])
+})

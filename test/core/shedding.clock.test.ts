@@ -33,7 +33,7 @@ const leastRetained = (bus: EventBus) => Math.min(...range(1, 60).map(() => reta
 describe('keys', () => {
   it('of a quiet, small room survive a flood of keys', () => {
     const quiet = open()
-    for (const n of range(1, 60)) pay(quiet, n, LARGE_TEXT)
+    for (const n of range(1, 200)) pay(quiet, n, LARGE_TEXT)
     expect(quiet.earliestAvailableId).toBeGreaterThan(1)
     const busy = range(1, 4).map(() => open())
     for (const n of range(1, 1000)) for (const bus of busy) pay(bus, n)

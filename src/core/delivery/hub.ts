@@ -186,7 +186,6 @@ export class Hub implements ReaderHub {
     // There are no readers, as when every client is disconnected.
     else if (!this.hasReaders) {
       this.#tellListeners(event)
-      this.#fannedOutId = event.id
       this.noteUse()
     } else {
       this.#isBusy = true

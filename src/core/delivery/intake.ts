@@ -45,8 +45,6 @@ export class Intake {
   queuedId = 0
   /** The epoch of the live events, whereas the reader's is that of the delivered ones. */
   epoch: string
-  /** The event that did not fit. The filter has passed it, and must not be called with it again. */
-  refused: BusEvent | undefined
   #state = LIVE
   /** Like `reachedId`, except that it does not advance with filtered events. */
   #judgedId: number
@@ -182,7 +180,6 @@ export class Intake {
 
   /** Asks the user's filter, of which there must be one. One that throws or returns a promise is reported and counts as false. */
   passes(event: BusEvent, filter = this.#options.filter): boolean {
-    if (event === this.refused) return true
     try {
       const verdict: unknown = (this.#options.filterContext as AsyncContext)(filter as Filter, event)
       return typeof verdict === 'boolean' ? verdict : checkVerdict(verdict)
@@ -213,6 +210,7 @@ export class Intake {
     if (isHigh && this.#isArmed && warnings) {
       const warning = controlFrame('slow_client_warning', { lastEventId: event.id, ...this.figures })
       backlog.addControlFrame(warning)
+      this.#reads.serve()
       this.#hub.announce(warning, label)
     }
     // An event that fills the queue by itself does not arm it again: its reader is not slow.

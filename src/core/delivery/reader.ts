@@ -27,7 +27,7 @@ import { Backlog, isGap } from './backlog.ts'
 import { HUB } from './hub-key.ts'
 import { Intake, type IntakeOwner } from './intake.ts'
 import type { ReaderHub } from './reader-hub.ts'
-import { LIVE, type Overflow } from './reader-state.ts'
+import { type Behind, LIVE, type Overflow } from './reader-state.ts'
 import { batchesOf, type Feed, MAX_BATCH, NOTHING, Reads, type Result } from './reads.ts'
 
 /** A replay. One that catches up has the overflow that it makes up for. */
@@ -209,7 +209,6 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
       return undefined
     }
     if (replay.done) this.#reading = undefined
-    if (replay.done && !this.isBehind && !this.#nextReading) this.#intake.refused = undefined
     return overflow && frame?.type === 'replay_complete' ? undefined : frame
   }
 
@@ -261,8 +260,7 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
     if (onEvicted ? onEvicted === 'end' : !this.#hasRead) this.#evict(this.#intake.queuedId, overflow)
     else {
       // The store need not have the events that an index kept away.
-      this.#intake.enter({ name: 'behind', overflow }, event.id - 1)
-      this.#intake.refused = event
+      this.#intake.enter({ name: 'behind', overflow, refusedId: event.id }, event.id - 1)
       this.onMissed()
     }
   }
@@ -293,13 +291,15 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
     store.settle()
     if (!this.#hasMissed) return
     const { reachedId, finalId } = intake
-    const overflow = this.#overflow as Overflow
+    const { overflow, refusedId } = intake.state as Behind
     if (this.#options.onEvicted !== 'resume' && this.#hasLostNextEvent) {
       this.#evict(reachedId, overflow)
       return
     }
     const replay = store.open(this, reachedId, false)
     replay.begin(reachedId, resyncFor(reachedId, intake.epoch, store), finalId)
+    // After a gap, that ID may belong to an event of another epoch.
+    if (!replay.resync) replay.passedId = refusedId
     this.#nextReading = { replay, overflow }
     intake.enter(LIVE, Math.min(store.lastEventId, finalId))
     intake.epoch = store.epoch
@@ -404,9 +404,8 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
   #discard(): void {
     const { replays } = this
     this.#intake.close(this.position)
-    this.#reading = this.#nextReading = this.#intake.refused = undefined
+    this.#reading = this.#nextReading = undefined
     this.#backlog.clear()
-    this.#reads.discardFailure()
     for (const replay of replays) replay.close()
   }
 }

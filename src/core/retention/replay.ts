@@ -37,6 +37,8 @@ export abstract class Replay {
   hasBegun = false
   /** A gap that is read before the next event. */
   resync: StateResyncRequired | undefined
+  /** The event that did not fit into the backlog. The filter has passed it, and must not be called with it again. */
+  passedId: number | undefined
   /** The next event. It has passed the filter, but `mayServe` holds it back. */
   protected withheld: BusEvent | undefined
   protected readonly reader: ReplayReader
@@ -119,15 +121,15 @@ export abstract class Replay {
         this.close()
         return replayComplete(this.#replayedCount, this.#lastReplayedEventId)
       }
-      const { withheld } = this
-      const event = withheld ?? this.takeEvent(this.position + 1)
+      const event = this.withheld ?? this.takeEvent(this.position + 1)
       if (!event) break
       const loss = lossOf(event)
       if (loss) {
         this.position = event.id
         return loss
       }
-      const passed = !hasFilter || withheld !== undefined || this.reader.intake.passes(event)
+      const hasPassed = event === this.withheld || event.id === this.passedId
+      const passed = !hasFilter || hasPassed || this.reader.intake.passes(event)
       // The filter is user code, and may have ended the subscription or trimmed the bus. Then this event was not delivered.
       if (this.done) break
       if (hasFilter && this.trimmedId() >= event.id) continue

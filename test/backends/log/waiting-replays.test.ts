@@ -33,6 +33,30 @@ test('a subscriber without a policy catches up with events that only the log has
   expect(frames).toEqual(range(1, 1300))
 })
 
+test('a filter sees each event once, also if the catch-up has to wait for the log', async () => {
+  const { bus, server } = await open()
+  const seen: number[] = []
+  const subscription = bus.subscribe({ warnings: false, filter: ({ id }) => seen.push(id) > 0 })
+  subscription[Symbol.asyncIterator]()
+  server.write(1300)
+  await bus.catchUp()
+  const frames = follow(subscription)
+  await until(() => frames.length >= 1300)
+  expect(seen).toEqual(range(1, 1300))
+})
+
+test('a filter judges the event of a new epoch that has the ID of one that did not fit', async () => {
+  const { bus, server } = await open({}, new QuietServer(0))
+  let isAllowed = true
+  const subscription = bus.subscribe({ maxQueued: 2, onEvicted: 'resume', filter: () => isAllowed })
+  server.write(3)
+  await bus.catchUp()
+  isAllowed = false
+  server.replace('next', 5)
+  await bus.catchUp()
+  expect((await readAll(subscription)).filter((frame) => typeof frame === 'number')).toEqual([1, 2])
+})
+
 test('next() rejects, and does not throw, if the replay has failed before it', async () => {
   const { bus, log } = await open({}, new QuietServer(3))
   await settle()
