@@ -71,7 +71,7 @@ describe('a quiet room', () => {
     return jobs
   }
 
-  it.each([100, 16_000])('frees the source of a tail of %i characters', async (length) => {
+  it.each([13, 100, 16_000])('frees the source of a tail of %i characters', async (length) => {
     let jobs = new BusRegistry()
     expect(await retainedBy(() => (jobs = finishedJobs(50, length)))).toBeLessThan(4 * MB)
     expect(jobs.stats()).toMatchObject({ buses: 0, ringEvents: 100 })

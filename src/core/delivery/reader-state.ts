@@ -13,7 +13,7 @@ export type ReaderState =
   /** They are ignored until a shared log has checked the cursor, which may be ahead of them. The replay then includes them. */
   | { readonly name: 'held' }
   /** They stay in the store, since the backlog was full or released. Ends when the backlog is read, and their replay opens. */
-  | { readonly name: 'behind'; readonly overflow: Overflow; readonly refusedId?: number }
+  | { readonly name: 'behind'; readonly overflow: Overflow; readonly refusedId: number | undefined }
 
 export type Behind = Extract<ReaderState, { name: 'behind' }>
 

@@ -298,8 +298,8 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
     }
     const replay = store.open(this, reachedId, false)
     replay.begin(reachedId, resyncFor(reachedId, intake.epoch, store), finalId)
-    // After a gap, that ID may belong to an event of another epoch.
-    if (!replay.resync) replay.passedId = refusedId
+    // In another epoch, that ID belongs to another event.
+    if (replay.resync?.data.reason !== 'epoch_reset') replay.passedId = refusedId
     this.#nextReading = { replay, overflow }
     intake.enter(LIVE, Math.min(store.lastEventId, finalId))
     intake.epoch = store.epoch
@@ -346,8 +346,9 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
   releaseBacklog(): void {
     const overflow: Overflow = { reason: 'queue_bytes_overflow', ...this.#intake.figures }
     const droppedAfter = (this.#backlog.find(({ id }) => id !== undefined)?.id as number) - 1
+    const refusedId = (this.#intake.state as Partial<Behind>).refusedId ?? this.#nextReading?.replay.passedId
     // An evicted reader must not try to catch up, which would evict it again.
-    this.#intake.enter(this.evicted ? LIVE : { name: 'behind', overflow }, droppedAfter)
+    this.#intake.enter(this.evicted ? LIVE : { name: 'behind', overflow, refusedId }, droppedAfter)
     this.#backlog.dropFromFirstEvent()
     this.#nextReading?.replay.close()
     this.#nextReading = undefined
