@@ -78,22 +78,3 @@ it('a queue that has only a warning left is not taken with the catch-up behind i
   expect(subscription.position).toBe(1)
   expect(await framesOf(subscription)).toEqual([WARNING, resync('ring_evicted', 1, 21), DONE])
 })
-
-it.each(['open', 'ended'])(
-  'on an %s bus, the filter is not asked again about the event that did not fit',
-  async (state) => {
-    const bus = open({ ringSize: 1 })
-    const seen: number[] = []
-    const subscription = bus.subscribe({
-      maxQueued: 20,
-      onEvicted: 'resume',
-      warnings: false,
-      filter: ({ id }) => seen.push(id) > 0,
-    })
-    flood(bus, 20).publish({ type: 'small' })
-    if (state === 'ended') bus.end()
-    flood(open())
-    expect((await framesOf(subscription)).slice(0, 2)).toEqual([resync('ring_evicted', 0, 21), 21])
-    expect(seen).toEqual(range(1, 21))
-  },
-)

@@ -1,4 +1,4 @@
-import type { ClientEvicted } from '../api/event.ts'
+import type { BusEvent, ClientEvicted } from '../api/event.ts'
 import type { SharedRun } from './shared-run.ts'
 
 /** Why the reader fell behind, and how full its backlog was. A release by the memory budget counts as an overflow of bytes. */
@@ -12,8 +12,11 @@ export type ReaderState =
   | { readonly name: 'shared'; readonly run: SharedRun; readonly place: number }
   /** They are ignored until a shared log has checked the cursor, which may be ahead of them. The replay then includes them. */
   | { readonly name: 'held' }
-  /** They stay in the store, since the backlog was full or released. Ends when the backlog is read, and their replay opens. */
-  | { readonly name: 'behind'; readonly overflow: Overflow; readonly refusedId: number | undefined }
+  /**
+   * They stay in the store, since the backlog was released, or had no room for `refused`, which has passed the filter. Ends when
+   * the backlog is read, and their replay opens.
+   */
+  | { readonly name: 'behind'; readonly overflow: Overflow; readonly refused?: BusEvent }
 
 export type Behind = Extract<ReaderState, { name: 'behind' }>
 

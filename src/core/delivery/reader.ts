@@ -260,7 +260,7 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
     if (onEvicted ? onEvicted === 'end' : !this.#hasRead) this.#evict(this.#intake.queuedId, overflow)
     else {
       // The store need not have the events that an index kept away.
-      this.#intake.enter({ name: 'behind', overflow, refusedId: event.id }, event.id - 1)
+      this.#intake.enter({ name: 'behind', overflow, refused: event }, event.id - 1)
       this.onMissed()
     }
   }
@@ -291,15 +291,13 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
     store.settle()
     if (!this.#hasMissed) return
     const { reachedId, finalId } = intake
-    const { overflow, refusedId } = intake.state as Behind
+    const { overflow, refused } = intake.state as Behind
     if (this.#options.onEvicted !== 'resume' && this.#hasLostNextEvent) {
       this.#evict(reachedId, overflow)
       return
     }
     const replay = store.open(this, reachedId, false)
-    replay.begin(reachedId, resyncFor(reachedId, intake.epoch, store), finalId)
-    // In another epoch, that ID belongs to another event.
-    if (replay.resync?.data.reason !== 'epoch_reset') replay.passedId = refusedId
+    replay.begin(reachedId, resyncFor(reachedId, intake.epoch, store), finalId, refused)
     this.#nextReading = { replay, overflow }
     intake.enter(LIVE, Math.min(store.lastEventId, finalId))
     intake.epoch = store.epoch
@@ -346,9 +344,8 @@ export class Reader implements Subscription<Frame>, Feed<Frame>, ReplayReader, I
   releaseBacklog(): void {
     const overflow: Overflow = { reason: 'queue_bytes_overflow', ...this.#intake.figures }
     const droppedAfter = (this.#backlog.find(({ id }) => id !== undefined)?.id as number) - 1
-    const refusedId = (this.#intake.state as Partial<Behind>).refusedId ?? this.#nextReading?.replay.passedId
     // An evicted reader must not try to catch up, which would evict it again.
-    this.#intake.enter(this.evicted ? LIVE : { name: 'behind', overflow, refusedId }, droppedAfter)
+    this.#intake.enter(this.evicted ? LIVE : { name: 'behind', overflow }, droppedAfter)
     this.#backlog.dropFromFirstEvent()
     this.#nextReading?.replay.close()
     this.#nextReading = undefined

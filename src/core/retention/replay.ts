@@ -37,9 +37,7 @@ export abstract class Replay {
   hasBegun = false
   /** A gap that is read before the next event. */
   resync: StateResyncRequired | undefined
-  /** The event that did not fit into the backlog. The filter has passed it, and must not be called with it again. */
-  passedId: number | undefined
-  /** The next event. It has passed the filter, but `mayServe` holds it back. */
+  /** The next event, if it has passed the filter already: `mayServe` holds it back, or it did not fit into the backlog. */
   protected withheld: BusEvent | undefined
   protected readonly reader: ReplayReader
   /** The reader has asked for whatever is retained, with `from`. Events that go before it has read one are no gap. */
@@ -69,10 +67,14 @@ export abstract class Replay {
   /** Sets `done` and releases the events. */
   abstract close(): void
 
-  /** Begins after `cursor`, or after the events that `resync` announces as gone. It ends at `lastId` at the latest. */
-  begin(cursor: number, resync: StateResyncRequired | undefined, lastId = Infinity): void {
+  /**
+   * Begins after `cursor`, or after the events that `resync` announces as gone. It ends at `lastId` at the latest.
+   * `passed` is the event after `cursor`, which is served instead of the stored one: a restored log may have reused its ID.
+   */
+  begin(cursor: number, resync: StateResyncRequired | undefined, lastId = Infinity, passed?: BusEvent): void {
     this.position = cursor
     this.resync = resync
+    this.withheld = resync ? undefined : passed
     this.#lastId = lastId
     this.hasBegun = true
   }
@@ -128,8 +130,7 @@ export abstract class Replay {
         this.position = event.id
         return loss
       }
-      const hasPassed = event === this.withheld || event.id === this.passedId
-      const passed = !hasFilter || hasPassed || this.reader.intake.passes(event)
+      const passed = !hasFilter || event === this.withheld || this.reader.intake.passes(event)
       // The filter is user code, and may have ended the subscription or trimmed the bus. Then this event was not delivered.
       if (this.done) break
       if (hasFilter && this.trimmedId() >= event.id) continue

@@ -57,6 +57,23 @@ test('a filter judges the event of a new epoch that has the ID of one that did n
   expect((await readAll(subscription)).filter((frame) => typeof frame === 'number')).toEqual([1, 2])
 })
 
+test('a restored log that reuses the ID of an event that did not fit gets no event past the filter', async () => {
+  const { bus, server } = await open()
+  const subscription = bus.subscribe({
+    maxQueued: 2,
+    onEvicted: 'resume',
+    warnings: false,
+    filter: ({ type }) => type === 'tick',
+  })
+  server.write(1300)
+  await bus.catchUp()
+  server.rollBackTo(1)
+  server.write(1299, { json: '{"v":1,"type":"secret"}' })
+  const types: string[] = []
+  for await (const { type } of subscription) if (types.push(type) === 3) break
+  expect(types).toEqual(['tick', 'tick', 'tick'])
+})
+
 test('next() rejects, and does not throw, if the replay has failed before it', async () => {
   const { bus, log } = await open({}, new QuietServer(3))
   await settle()

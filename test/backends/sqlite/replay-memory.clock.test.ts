@@ -8,7 +8,7 @@ import { collect } from '../../support/garbage.ts'
 import { TestFile } from '../../support/sqlite/bus.ts'
 import { changed, TestDatabase } from '../../support/sqlite/database.ts'
 import { readAll } from '../../support/sqlite/read-all.ts'
-import { useFakeClock } from '../log/scripted-log.ts'
+import { turn, useFakeClock } from '../log/scripted-log.ts'
 
 useFakeClock()
 useTinyBudget()
@@ -95,4 +95,22 @@ test('a crowd that reads in turns parses each row only a few times', () => {
     }
   }
   expect(disk.reads).toBeLessThanOrEqual(2 * replays.length)
+})
+
+test('after a release, the filter sees the queue and the event that did not fit again, in order', async () => {
+  const bus = TestFile.forTest().open()
+  const seen: number[] = []
+  const subscription = bus.subscribe({
+    maxQueued: 20,
+    onEvicted: 'resume',
+    warnings: false,
+    filter: ({ id }) => seen.push(id) > 0,
+  })
+  flood(bus, 22)
+  await turn()
+  expect(subscription.queued).toBe(20)
+  flood().close()
+  expect(subscription.queued).toBe(0)
+  expect(readAll(subscription)).toEqual(range(1, 22))
+  expect(seen).toEqual([...range(1, 21), ...range(1, 22)])
 })
