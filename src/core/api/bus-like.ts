@@ -58,8 +58,8 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
    * Selects the events to receive; others use no queue space. An exception or a promise counts as false, and is reported as
    * `callback_error`.
    *
-   * Called before a live event is queued, or when the replay reaches a retained one. It sees an event twice only if the memory
-   * budget has released the queue, whose events are then replayed in order.
+   * Called before a live event is queued, or when the replay reaches a retained one. If the memory budget drops the queue, it is
+   * called again for the events that are replayed, and must pass them again.
    */
   filter?: ((event: Event) => boolean) | undefined
   /** Whether a queue that is 75% full causes the `slow_client_warning` frame and diagnostic. Default: true. */

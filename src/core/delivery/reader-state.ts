@@ -12,10 +12,7 @@ export type ReaderState =
   | { readonly name: 'shared'; readonly run: SharedRun; readonly place: number }
   /** They are ignored until a shared log has checked the cursor, which may be ahead of them. The replay then includes them. */
   | { readonly name: 'held' }
-  /**
-   * They stay in the store, since the backlog was released, or had no room for `refused`, which has passed the filter. Ends when
-   * the backlog is read, and their replay opens.
-   */
+  /** They stay in the store until the backlog is read. It was released, or had no room for `refused`, which the filter passed. */
   | { readonly name: 'behind'; readonly overflow: Overflow; readonly refused?: BusEvent }
 
 export type Behind = Extract<ReaderState, { name: 'behind' }>
