@@ -46,6 +46,17 @@ describe('a quiet room', () => {
     },
   )
 
+  it('holds no memory once later ones have displaced it, however few turns have passed', async () => {
+    const rooms = new BusRegistry({ maxBuses: 1 })
+    const watched = new Watched()
+    for (const n of range(1, 500)) {
+      rooms.get(`room-${n}`).publish({ type: 'said', data: watched.payload(40_000) })
+      vi.advanceTimersByTime(3_600_000)
+    }
+    expect(await watched.alive()).toEqual([499])
+    expect(rooms.entries()).toHaveLength(1)
+  })
+
   it('is found by peek and entries, and counts as a bus only with a subscriber or a get', async () => {
     const { rooms } = await quietRoom()
     const bus = rooms.peek('room') as EventBus
