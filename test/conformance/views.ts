@@ -43,7 +43,9 @@ export function views({ open, has }: World): void {
       expect([notes.value, notes.lastEventId]).toEqual([['note', 'note'], 5])
     })
 
-    it.runIf(has('storage'))('continues its stored state, without the hidden events since', async () => {
+    if (!has('storage')) return
+
+    it('continues its stored state, without the hidden events since', async () => {
       const { bus, reopen } = await open()
       const options = { ...LIST, storeAs: 'notes' }
       const first = createProjection(hiding(bus, forwardsSymbols), options)
@@ -58,14 +60,14 @@ export function views({ open, has }: World): void {
       expect(second.value).toEqual(['stored', 'new note'])
     })
 
-    it.runIf(has('storage'))('cannot take the storeAs of a projection of its bus', async () => {
+    it('cannot take the storeAs of a projection of its bus', async () => {
       const { bus } = await open()
       const options = { ...LIST, storeAs: 'notes' }
       await createProjection(bus as BusLike, options).ready
       expect(() => createProjection(hiding(bus, forwardsSymbols), options)).toThrow('storeAs must be unique')
     })
 
-    it.runIf(has('storage'))('cannot have storeAs if the wrapper lacks inheritedId', async () => {
+    it('cannot have storeAs if the wrapper lacks inheritedId', async () => {
       const wrapper = new Proxy(hiding((await open()).bus, forwardsSymbols), {
         get: (bus, name) => (name === 'inheritedId' ? undefined : Reflect.get(bus, name)),
       })
