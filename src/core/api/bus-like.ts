@@ -56,10 +56,9 @@ export interface SubscribeOptions<Event extends BusEvent = BusEvent> {
   label?: string | undefined
   /**
    * Selects the events to receive; others use no queue space. An exception or a promise counts as false, and is reported as
-   * `callback_error`.
+   * `callback_error`. It must give the same answer if it sees an event again, as after the memory budget has dropped a queue.
    *
-   * Called before a live event is queued, or when the replay reaches a retained one. If the memory budget drops the queue, it is
-   * called again for the events that are replayed, and must pass them again.
+   * Called before a live event is queued, or when the replay reaches a retained one.
    */
   filter?: ((event: Event) => boolean) | undefined
   /** Whether a queue that is 75% full causes the `slow_client_warning` frame and diagnostic. Default: true. */
