@@ -60,8 +60,9 @@ describeOnRedis('a subscriber that is behind its queue', () => {
     const { bus, subscription } = await behind(MANY)
     await bus.close()
     const first = MANY - 1024 + 1
-    const gap = resync('ring_evicted', 4, first, { epoch: bus.epoch })
-    expect(await rest(subscription)).toEqual([...range(1, 4), gap, ...range(first, MANY), DONE])
+    // The event that did not fit into the queue is in memory too.
+    const gap = resync('ring_evicted', 5, first, { epoch: bus.epoch })
+    expect(await rest(subscription)).toEqual([...range(1, 5), gap, ...range(first, MANY), DONE])
   })
 })
 
