@@ -74,6 +74,7 @@ export const METHODS: Readonly<Record<string, MethodRule>> = {
   },
   'session/prompt': { needsSession: true },
   'session/cancel': { needsSession: true, cancelsTurn: true },
+  'session/rewind': { needsSession: true },
   'tool_call/cancel': { needsSession: true },
   'terminal/cancel': { needsSession: true },
 

@@ -107,6 +107,8 @@ export const UPDATES: UpdateRules = {
   plan_removed: { entity: PLAN, operation: 'remove' },
   cursor_update: { entity: CURSOR, operation: 'patch', ignoresNull: ['anchor'] },
   subagent_update: { entity: SUBAGENT, operation: 'patch' },
+  // Replayed in its place, where the client removes what it has undone.
+  session_rewound: {},
 
   state_update: { retention: 'current', operation: 'replace' },
   plan: { retention: 'current', operation: 'replace' },
@@ -131,6 +133,8 @@ export const UPDATES: UpdateRules = {
   },
 
   notice: { retention: 'live' },
+  // Clients add these up, so a replay would count the tokens twice.
+  token_usage: { retention: 'live' },
   // The bridge sends its own to each client whose replay has ended.
   replay_complete: { retention: 'live' },
 }

@@ -605,6 +605,7 @@ describe.each(setupsOf(2))('version 2 over $transport', (setup) => {
     const { site, agent } = await startTurn(setup)
     agent.say('two')
     agent.update({ sessionUpdate: 'notice', severity: 'info', title: 'Live only' })
+    agent.update({ sessionUpdate: 'token_usage', usage: { totalTokens: 3, inputTokens: 2, outputTokens: 1 } })
     agent.update({ sessionUpdate: 'usage_update', used: 1, size: 10 })
     agent.update({ sessionUpdate: 'session_info_update', title: 'Title' })
     agent.update({ sessionUpdate: 'config_option_update', configOptions })

@@ -104,6 +104,7 @@ export class View {
     }
     switch (kind) {
       case 'notice':
+      case 'token_usage':
         return
       case 'replay_complete':
         // What a replay says about the state and capabilities of children is historical.
