@@ -288,7 +288,6 @@ async function createPushable() {
   }
 }
 
-/** Version 1, because version 2 requires Node.js 22. */
 async function createEmittery() {
   const { default: Emittery } = await import('emittery')
   const emitter = new Emittery()

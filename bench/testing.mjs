@@ -1,6 +1,6 @@
 /** The ready properties at their default size and at ten times that. There is no warm-up, as in a user's test run. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { connectBus } from '../dist/client.js'
 import { checkConsumer, checkEndpoint } from '../dist/testing.js'
 import { sseResponse } from '../dist/web.js'

@@ -13,7 +13,6 @@ concurrency:
   group: ci-${{ github.event.pull_request.number || github.run_id }}
   cancel-in-progress: true
 
-# The default Node.js is 20, the oldest that the package supports.
 jobs:
   quick:
     name: lint, types and quick tests
@@ -27,10 +26,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v7
         with:
-          node-version: 20
+          node-version: 26
           package-manager-cache: false
-      # The version that writes the lock files.
-      - run: npm install --global npm@11
       - run: .ci/run quick
       - run: npm pack --ignore-scripts
       - uses: actions/upload-artifact@v7
@@ -54,7 +51,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v7
         with:
-          node-version: 24
+          node-version: 26
           package-manager-cache: false
       - uses: actions/download-artifact@v8
         with:
@@ -68,12 +65,12 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        job: [heavy, servers, hosts, node-24, node-26]
+        job: [heavy, servers, hosts, versions]
     runs-on: ubuntu-latest
     timeout-minutes: 45
     # `.ci/run` installs Debian's browsers and servers. The init process reaps the servers that tests kill.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --init --shm-size 1g
     steps:
       - uses: actions/checkout@v7
@@ -83,6 +80,5 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: npm install --global npm@11
       # Firefox refuses to run as root if the home directory belongs to another user, as the runner's does.
       - run: HOME=/root .ci/run ${{ matrix.job }}

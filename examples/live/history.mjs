@@ -2,28 +2,16 @@
  * The demo's bus and its state, in a file: the server may restart, and its pages go on. Where the file cannot be used, both are in
  * memory, and the page says why.
  */
+import { DatabaseSync } from 'node:sqlite'
 import { EventBus } from 'resumable-bus'
 import { createSqliteBus } from 'resumable-bus/sqlite'
 import { createProjection } from 'resumable-bus/state'
 import { counts } from './public/reducer.js'
 
-/** The SQLite of this Node. Node 20 has none, but this checkout has one for its tests. */
-const loadSqlite = () =>
-  import('node:sqlite').then(
-    ({ DatabaseSync }) => DatabaseSync,
-    () => import('libsql').then((library) => library.default),
-  )
-
-/** Why there is no file, in the words of the page. */
-const REASONS = {
-  ERR_MODULE_NOT_FOUND: 'this Node version lacks SQLite',
-  file_in_use: 'another demo is using the database',
-}
-
-async function openFile(path) {
+function openFile(path) {
   let database
   try {
-    database = new (await loadSqlite())(path)
+    database = new DatabaseSync(path)
     // Throws where the file cannot be used.
     const diary = createSqliteBus({ database, key: 'diary' })
     return {
@@ -34,7 +22,7 @@ async function openFile(path) {
     }
   } catch (error) {
     database?.close()
-    const reason = REASONS[error.code] ?? error.message
+    const reason = error.code === 'file_in_use' ? 'another demo is using the database' : error.message
     return { diary: new EventBus(), createBus: () => new EventBus(), closeFile() {}, reason }
   }
 }
@@ -49,8 +37,8 @@ const lastBus = {
 }
 
 /** @param {string} path Of the file, which is made where there is none. */
-export async function openHistory(path) {
-  const { diary, storeAs, createBus, closeFile, reason } = await openFile(path)
+export function openHistory(path) {
+  const { diary, storeAs, createBus, closeFile, reason } = openFile(path)
   const { value: found } = createProjection(diary, { ...lastBus, storeAs })
   let current = found ? open(note('server_started')) : begin(counts.initial)
 

@@ -44,7 +44,7 @@ const readPageFile = pageFiles(new URL('./public/', import.meta.url), 'state')
  */
 export async function startDemo({ port, linesPerSecond, retryMs, historyFile }) {
   const clients = new Clients()
-  const history = await openHistory(historyFile)
+  const history = openHistory(historyFile)
   const streams = new AbortController()
   let newest = []
   const source = openSource(

@@ -186,7 +186,7 @@ export class BufferFiller {
 
   /** Waits while `isBehind` holds. Resolves with false if the route takes no event for `patienceMs`. */
   async #whileProgressing(isBehind: () => boolean, patienceMs: number): Promise<boolean> {
-    for (let idleMs = 0; idleMs < patienceMs; ) {
+    for (let idleMs = 0; idleMs < patienceMs;) {
       if (!isBehind() || this.#waitedMs > MAX_WAIT_MS) return true
       const before = this.#takenId()
       await this.#wait(POLL_MS)

@@ -1,6 +1,6 @@
 /* The scenarios of `checkConsumer`, and the fixed restarts that `strict` adds to the generated ones. */
 
-import { type Arbitrary, configureGlobal, readConfigureGlobal, sample } from 'fast-check'
+import { type Arbitrary, configureGlobal, sample } from 'fast-check'
 import type { PublishInput } from '../core/api/event.ts'
 import { plainOptions } from '../util/instance-options.ts'
 import type { Fault } from './faulty-fetch.ts'
@@ -8,6 +8,7 @@ import {
   assertOnce,
   assertProperty,
   type CheckParameters,
+  globalParameters,
   PARAMETER_RULES,
   type Property,
   seedOf,
@@ -43,7 +44,7 @@ export async function assertWithRestarts(
   given: CheckParameters,
 ): Promise<void> {
   const parameters = { ...plainOptions(given, PARAMETER_RULES), seed: seedOf(given) }
-  const { path, endOnFailure, numRuns = Infinity } = { ...readConfigureGlobal(), ...parameters }
+  const { path, endOnFailure, numRuns = Infinity } = { ...globalParameters(), ...parameters }
   const fixed = await fixedRestarts(property.scenarios, parameters.seed)
   const withFixed = { ...property, examples: () => fixed }
   if (path !== LIVE_RESTART.path) {
@@ -93,9 +94,9 @@ async function fixedRestarts(
   }))
 }
 
-/** `sample` calls no hook, but it creates a synchronous property, which throws if there is an asynchronous one. */
+/** Before fast-check 5, `sample` calls no hook, but it creates a synchronous property, which throws if there is an asynchronous one. */
 function withoutAsyncHooks<Result>(call: () => Result): Result {
-  const configured = readConfigureGlobal()
+  const configured = globalParameters()
   const { asyncBeforeEach: _, asyncAfterEach: __, ...others } = configured
   configureGlobal(others)
   try {

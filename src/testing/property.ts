@@ -4,6 +4,7 @@ import {
   type Arbitrary,
   assert,
   asyncProperty,
+  type GlobalParameters,
   type Parameters,
   PreconditionFailure,
   readConfigureGlobal,
@@ -149,10 +150,19 @@ export interface Property<Scenario> {
   run(scenario: Scenario, trial: Trial): Promise<void>
 }
 
+/** With those that fast-check 5 has replaced by plugins. */
+export function globalParameters(): GlobalParameters & {
+  timeout?: number
+  asyncBeforeEach?: unknown
+  asyncAfterEach?: unknown
+} {
+  return readConfigureGlobal()
+}
+
 export function seedOf(parameters: CheckParameters): number {
   return (
     readOptions(parameters, PARAMETER_RULES).seed ??
-    readConfigureGlobal().seed ??
+    globalParameters().seed ??
     Math.floor(Math.random() * 2 ** 31)
   )
 }
@@ -164,7 +174,7 @@ export async function assertProperty<Scenario>(
   if (typeof parameters !== 'object' || parameters === null)
     throw invalidArgument('parameters must be an object')
   const { timeout } = readOptions(parameters, PARAMETER_RULES)
-  const timeoutMs = Math.min(timeout ?? readConfigureGlobal().timeout ?? 1500, MAX_TIMER_MS)
+  const timeoutMs = Math.min(timeout ?? globalParameters().timeout ?? 1500, MAX_TIMER_MS)
   const seed = seedOf(parameters)
   let numRuns = 0
   let failure: { steps: string[]; error: unknown; hasHung?: boolean; scenario?: Scenario } | undefined
@@ -210,7 +220,7 @@ export async function assertProperty<Scenario>(
   if (!failure) return
   const { steps, error, scenario } = failure
   const code = error instanceof Violation ? error.code : 'subject_threw'
-  const isLate = numRuns > Math.min(DEFAULT_NUM_RUNS, readConfigureGlobal().numRuns ?? Infinity)
+  const isLate = numRuns > Math.min(DEFAULT_NUM_RUNS, globalParameters().numRuns ?? Infinity)
   const repeat = isLate ? `{ seed: ${seed}, numRuns: ${numRuns} }` : `{ seed: ${seed} }`
   const report = [
     `${name} failed ${fixed ? `a ${fixed.path.split(':')[0]} check` : `on run ${numRuns}`}. Repeat it with ${repeat}`,

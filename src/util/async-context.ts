@@ -50,7 +50,7 @@ function contextOf(resource: AsyncResource | undefined): AsyncContext {
 function findCapture(): () => AsyncResource | undefined {
   const runtime = globalThis as Runtime
   try {
-    // Not `AsyncLocalStorage.snapshot()`, which takes microseconds on Node 20.
+    // Not `AsyncLocalStorage.snapshot()`, which takes twenty times as long.
     const Resource = runtime.process?.getBuiltinModule?.('async_hooks')?.AsyncResource
     if (Resource) return () => new Resource('resumable-bus')
   } catch {

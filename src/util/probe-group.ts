@@ -63,7 +63,7 @@ class ProbeGroup {
 
   /** Starts with the newest fault, which is the most likely to be brief. */
   #probeSome(count: number): void {
-    for (let started = 0; started < count && this.#untried.length > 0; ) {
+    for (let started = 0; started < count && this.#untried.length > 0;) {
       const [member] = this.#untried.splice(started === 0 ? -1 : this.#nextIndex(), 1) as [Probed]
       if (!this.#members.has(member)) continue
       started++

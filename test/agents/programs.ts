@@ -2,11 +2,9 @@
 
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { binaryOf } from '../runtimes/installed.ts'
 import { printedProjectSetting, printedSetting, type StartSetting } from './printed-setting.ts'
 
-const INSTALL =
-  'npm install --prefix test/agents --ignore-scripts --no-package-lock && node test/runtimes/install-conda.mjs node-22'
+const INSTALL = 'npm install --prefix test/agents --ignore-scripts --no-package-lock'
 
 /** What the tests must know about an agent. */
 interface Behavior {
@@ -26,7 +24,7 @@ interface Program extends Behavior {
   /** The entry point, relative to `node_modules`. */
   readonly file: string
   readonly args?: readonly string[]
-  /** Whether it is a native executable. The others run on Node.js 22. */
+  /** Whether it is a native executable. The others run on Node.js. */
   readonly isBinary?: boolean
   /** Starts it in a mode that asks for no permission. */
   readonly permissive?: StartSetting
@@ -152,9 +150,8 @@ export const STRICT_MODES: Record<string, string> = {
 }
 
 const MODULES = join(import.meta.dirname, 'node_modules')
-const NODE = binaryOf('node-22')
 
-const isInstalled = ({ file }: Program) => existsSync(join(MODULES, file)) && existsSync(NODE)
+const isInstalled = ({ file }: Program) => existsSync(join(MODULES, file))
 
 /** The agents that `npm run test:agents` installs. */
 const EXPECTED = ['claude', 'codex', 'qwen', 'gemini']
@@ -227,10 +224,10 @@ export function configure(
   const proxies = { HTTP_PROXY: proxyUrl, HTTPS_PROXY: proxyUrl, ALL_PROXY: proxyUrl, NO_PROXY: '127.0.0.1' }
   const program = join(MODULES, otherFile ?? file)
   return {
-    command: isBinary ? program : NODE,
+    command: isBinary ? program : process.execPath,
     args: isBinary ? args : [program, ...args],
     env: {
-      PATH: `${dirname(NODE)}:/usr/bin:/bin`,
+      PATH: `${dirname(process.execPath)}:/usr/bin:/bin`,
       HOME: home,
       TMPDIR: home,
       TERM: 'dumb',

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { createResyncGate, type ResyncGate } from '../../src/client/index.ts'
 import type { Frame } from '../../src/index.ts'
@@ -26,9 +26,9 @@ const plans = fc.record({
     { maxLength: 12 },
   ),
   /** What each load does: works, or fails before or after it has read the state, or brings nothing. */
-  loads: fc.infiniteStream(
-    fc.constantFrom('works', 'works', 'works', 'fails', 'is lost', 'is left to the user'),
-  ),
+  loads: fc.iterator(fc.constantFrom('works', 'works', 'works', 'fails', 'is lost', 'is left to the user'), {
+    minLength: Infinity,
+  }),
 })
 type Plan = typeof plans extends fc.Arbitrary<infer P> ? P : never
 

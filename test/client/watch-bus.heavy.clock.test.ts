@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Channel, connectChannels, type WatchBusOptions, watchBus } from '../../src/client/index.ts'
 import { createStore } from '../../src/extensions/state/index.ts'

@@ -1,6 +1,6 @@
 /** `maxRingBytes` on a Redis log whose writers differ in that option, or in their release. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { LogBus } from '../../src/backends/log/index.ts'
 import { range } from '../support/bus/frames.ts'
@@ -90,7 +90,7 @@ describeOnRedis('the byte limit', () => {
   }, async () => {
     const round = fc.record({
       lift: fc.tuple(fc.constantFrom<Writer>('unlimited', 'earlier unlimited'), batchOf(600)),
-      batches: fc.infiniteStream(batchOf(500)),
+      batches: fc.iterator(batchOf(500), { minLength: Infinity }),
     })
     const start = fc.tuple(
       fc.constantFrom<Writer>('limited', 'earlier limited'),
@@ -104,7 +104,8 @@ describeOnRedis('the byte limit', () => {
             await write(...lift)
             // The limit is checked after each batch, so the first of the three parts ends with a whole one.
             for (const part of [LIMIT, 2 * LIMIT]) {
-              for (let bytes = 0; bytes <= part; ) bytes += await write('limited', batches.next().value)
+              for (let bytes = 0; bytes <= part;)
+                bytes += await write('limited', batches.next().value as number[])
             }
             expect(await storedIds(shared(), key)).toEqual(fitting())
           }

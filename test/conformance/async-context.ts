@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { AwaitService, handleEvents, startRouter } from '../../src/extensions/router/index.ts'
 import { createProjection } from '../../src/extensions/state/index.ts'

@@ -1,6 +1,6 @@
 /* What the memory budget may take from the subscribers of any backend. Needs an isolated test file that calls `useTinyBudget`. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import type { Frame, Subscription } from '../../src/index.ts'
 import { complete, range } from '../support/bus/frames.ts'

@@ -1,5 +1,5 @@
 import { getEventListeners } from 'node:events'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { type BusEvent, type BusFollower, type FollowedItem, followBus } from '../../src/index.ts'
 import { assertReplayInvariants } from '../../src/testing/index.ts'

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import type { LogBus } from '../../src/backends/log/index.ts'
 import { range } from '../support/bus/frames.ts'
@@ -38,7 +38,7 @@ export function racing(start: () => Promise<Server>): void {
     // They keep the connections open between the runs.
     for (const open of nodes) await open('idle')
     await fc.assert(
-      fc.asyncProperty(nodePlans(10), nodePlans(10), async (...plans) => {
+      fc.asyncProperty(fc.tuple(nodePlans(10), nodePlans(10)), async (plans) => {
         const key = `race ${++logs}`
         const buses = await Promise.all(nodes.map((open) => open(key)))
         try {
@@ -78,7 +78,11 @@ export function racing(start: () => Promise<Server>): void {
       )
 
     await allHave('isReady')
-    const plans = fc.sample(nodePlans(200), { seed: runs(2).seed, numRuns: 2, unbiased: true })
+    const plans = await fc.sample(nodePlans(200), {
+      seed: runs(2).seed,
+      numRuns: 2,
+      plugins: [fc.unbiased()],
+    })
     for (const [at, program] of programs.entries()) program.send({ plans: plans[at] })
     await allHave('isDone')
     await bus.end()

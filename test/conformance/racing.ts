@@ -1,6 +1,6 @@
 /** Nodes that publish, trim, page and resume at the same time, and the rules that must hold for what they saw. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { LogBus } from '../../src/backends/log/index.ts'
 import { type Frame, isControlFrame, readHistory } from '../../src/index.ts'
 import { Ledger } from '../support/bus/ledger.ts'

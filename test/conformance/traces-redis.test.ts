@@ -1,5 +1,5 @@
 import { Cluster, Redis } from 'ioredis'
-import { Cluster as Cluster6, Redis as Redis6 } from 'ioredis-6'
+import { Cluster as Cluster5, Redis as Redis5 } from 'ioredis-5'
 import { createClient, createCluster } from 'redis'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import type { RedisClient } from '../../src/backends/redis/index.ts'
@@ -32,7 +32,7 @@ function traceCommands(): string[] {
   while (!Object.hasOwn(ofNodeRedis, 'sendCommand')) ofNodeRedis = Object.getPrototypeOf(ofNodeRedis)
   type Command = unknown[] | { name: string; args: unknown[] }
   // With `IOREDIS_LIBRARY`, both imports of ioredis are the same class.
-  for (const prototype of new Set([ofNodeRedis, Redis.prototype, Redis6.prototype])) {
+  for (const prototype of new Set([ofNodeRedis, Redis.prototype, Redis5.prototype])) {
     const client = prototype as { sendCommand(command: Command, ...rest: unknown[]): unknown }
     const { sendCommand } = client
     const spy = vi.spyOn(client, 'sendCommand').mockImplementation(function (
@@ -51,11 +51,11 @@ function traceCommands(): string[] {
 describeOnRedis('the traced commands', () => {
   it.each<[string, boolean, (url: string) => RedisClient]>([
     ['redis', false, (url) => createClient({ url })],
-    ['ioredis 5', false, (url) => new Redis(url, LAZY)],
-    ['ioredis 6', false, (url) => new Redis6(url, LAZY)],
+    ['ioredis 6', false, (url) => new Redis(url, LAZY)],
+    ['ioredis 5', false, (url) => new Redis5(url, LAZY)],
     ['a cluster of redis', true, (url) => createCluster({ rootNodes: [{ url }] })],
-    ['a cluster of ioredis 5', true, (url) => new Cluster([url], LAZY)],
-    ['a cluster of ioredis 6', true, (url) => new Cluster6([url], LAZY)],
+    ['a cluster of ioredis 6', true, (url) => new Cluster([url], LAZY)],
+    ['a cluster of ioredis 5', true, (url) => new Cluster5([url], LAZY)],
   ])('of %s contain no events, idempotency keys or states', async (_, isCluster, create) => {
     const server = isCluster ? (await RedisCluster.start()).nodes[0] : await RedisServer.start()
     const open = async () =>

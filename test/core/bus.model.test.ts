@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { EventBus, type Frame, type Subscription } from '../../src/index.ts'
 import { abortListeners, eventOfSize } from '../support/bus/bus.ts'

@@ -1,6 +1,6 @@
 /** In a crowd, readers without a filter share their backlogs. Each must behave like a twin whose filter passes everything. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { EventBus, type Frame, type SubscribeOptions, type Subscription } from '../../src/index.ts'
 import { publish } from '../support/bus/bus.ts'

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { BoundedAsyncQueue, EventBus } from '../../src/index.ts'
 import { sizeOf } from '../support/bus/bus.ts'
@@ -55,8 +55,8 @@ describe('counters', () => {
 
   it(
     'of the ring are the sums of what is retained',
-    () => {
-      fc.assert(
+    async () => {
+      await fc.assert(
         fc.property(
           events,
           fc.integer({ min: 1, max: 2000 }),

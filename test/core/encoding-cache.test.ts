@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it, vi } from 'vitest'
 import { cacheOf, envelopeJson, payloadJson, sizeOf, stamp } from '../../src/core/payload/encoding-cache.ts'
 import { type BusEvent, EventBus } from '../../src/index.ts'
@@ -129,8 +129,8 @@ describe('the JSON of an event', () => {
 
   it(
     'is what JSON.stringify gives, for any event',
-    () => {
-      fc.assert(
+    async () => {
+      await fc.assert(
         fc.property(
           fc.string({ unit: 'binary', minLength: 1 }),
           fc.jsonValue(),

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { EventBus, Subscription } from '../../src/index.ts'
 import { abortListeners, activeTimers, busWith, publish } from '../support/bus/bus.ts'

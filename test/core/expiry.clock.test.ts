@@ -1,6 +1,6 @@
 /** When events reach `maxAgeMs`, whatever the clock does. Every bus here is closed, since all of them share one timer. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { EventBus, EventBusOptions } from '../../src/index.ts'
 import { busWith, publish } from '../support/bus/bus.ts'
@@ -32,9 +32,9 @@ function tickOnEachRead(): void {
   onTestFinished(() => void Object.assign(clock, { now }))
 }
 
-it('an event expires by its own time, or by that of a later event if the clock was set back', () => {
+it('an event expires by its own time, or by that of a later event if the clock was set back', async () => {
   const step = fc.record({ events: fc.nat(3), seconds: fc.constantFrom(-10, -2, 0, 2, 4, 10) })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 10, maxLength: 30 }), (steps) => {
       using bus = open()
       let times: number[] = []

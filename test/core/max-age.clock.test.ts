@@ -1,6 +1,6 @@
 /** What `maxAgeMs` costs and frees in memory. The conformance suite has the rules that all backends share. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { BusRegistry, EventBus } from '../../src/index.ts'
 import { publish } from '../support/bus/bus.ts'
@@ -107,9 +107,9 @@ describe('the clock', () => {
     }
   })
 
-  it('with any bursts and pauses, an event is retained exactly until its age or the ring size says otherwise', () => {
+  it('with any bursts and pauses, an event is retained exactly until its age or the ring size says otherwise', async () => {
     const step = fc.record({ events: fc.nat(200), pauseMs: fc.integer({ min: 1, max: 700 }) })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 300 }), fc.array(step, { maxLength: 30 }), (ringSize, steps) => {
         using bus = new EventBus({ maxAgeMs: 1000, ringSize })
         const times: number[] = []

@@ -114,7 +114,7 @@ describeOnRedis('the board example', () => {
       return served.output().match(/http:\S+/g) as [string, string]
     }
 
-    async function visit(url: string, user: string, context: Pick<Browser, 'newPage'> = browser) {
+    async function visit(url: string, user: string, context: { newPage(): Promise<Page> } = browser) {
       const page = await context.newPage()
       onTestFinished(() => page.close())
       await page.goto(`${url}/?${new URLSearchParams({ user })}`)

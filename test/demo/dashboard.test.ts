@@ -46,7 +46,7 @@ describeOnRedis('the dashboard of the manual', () => {
       const shared = { bundle: true, format: 'esm', jsx: 'automatic', absWorkingDir: folder } as const
       await build({ ...shared, entryPoints: ['page.tsx'], outfile: 'page.js' })
       // In place of `tsx`.
-      const asItIs = { packages: 'external', platform: 'node', target: 'node20' } as const
+      const asItIs = { packages: 'external', platform: 'node', target: 'node26' } as const
       await writeFile(join(folder, 'import.ts'), IMPORT)
       await build({ ...shared, ...asItIs, entryPoints: ['server.ts', 'import.ts'], outdir: '.' })
     })

@@ -2,7 +2,7 @@
 
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
-import { createServer, request } from 'node:http'
+import { createServer, request, type ServerResponse } from 'node:http'
 import { createSecureServer } from 'node:http2'
 import type { AddressInfo, Server } from 'node:net'
 import { fileURLToPath } from 'node:url'
@@ -119,6 +119,7 @@ describeInBrowser('tabs', () => {
       ignoreDefaultArgs: ['--disable-back-forward-cache', '--disable-background-timer-throttling'],
     })
     // In a context of its own, Playwright shows every tab as visible and focused, and none can be frozen.
+    // Version 1.66 does that even with `noDefaults`, so `test/package.json` stays at 1.65.
     const attached = await chromium.connectOverCDP(`http://127.0.0.1:${port}`, { noDefaults: true })
     context = attached.contexts()[0] as BrowserContext
   })
@@ -141,13 +142,14 @@ describeInBrowser('tabs', () => {
       }
       const processes = [await startProcess(), await startProcess()]
       let turn = 0
-      const front = await Front.start(({ method, url: path, headers }, res) => {
+      const front = await Front.start(({ method, url: path, headers }, outgoing) => {
+        const res = outgoing as ServerResponse
         const port = processes[turn++ % 2]?.port
         const upstream = request(
           { host: '127.0.0.1', port, method, path, headers, agent: false },
           (response) => {
             res.writeHead(response.statusCode as number, { 'content-type': 'text/event-stream' })
-            response.on('error', () => res.destroy()).pipe(res as never)
+            response.on('error', () => res.destroy()).pipe(res)
           },
         )
         upstream.on('error', () => (res.headersSent ? res.destroy() : res.writeHead(502).end())).end()

@@ -10,18 +10,17 @@ import { beforeAll, expect, onTestFinished, test } from 'vitest'
 import type { AcpBridgeOptions } from '../../src/integrations/acp/index.ts'
 import { toNodeHandler } from '../../src/server/node/index.ts'
 import { copyPrograms, link, usePackedProject } from '../package/support/project.ts'
-import { runtime } from '../runtimes/installed.ts'
 import type { MockAgent } from '../support/acp/agent.ts'
 import { scene } from '../support/acp/bridge.ts'
 import { until } from '../support/until.ts'
-import { describeOnNode24, userEnvironment } from './support.ts'
+import { describeHost, userEnvironment } from './support.ts'
 
 const ACPX = join(import.meta.dirname, 'node_modules/.bin/acpx')
 const WORDS = Array.from({ length: 3300 }, (_, index) => `word${index}`)
 const BEFORE_OUTAGE = 100
 const GAP = '[Some messages may be missing here.'
 
-describeOnNode24('acpx through the relay', () => {
+describeHost('acpx through the relay', () => {
   const project = usePackedProject()
   beforeAll(async () => {
     await link(project(), '@agentclientprotocol/sdk')
@@ -40,7 +39,7 @@ describeOnNode24('acpx through the relay', () => {
     await once(server.listen(0, '127.0.0.1'), 'listening')
     const relay = `node relay.mjs http://127.0.0.1:${(server.address() as AddressInfo).port}/acp`
     const { directory } = project()
-    const acpx = spawn(runtime('node-24'), [ACPX, '--agent', relay, 'exec', 'Say hello'], {
+    const acpx = spawn(process.execPath, [ACPX, '--agent', relay, 'exec', 'Say hello'], {
       cwd: directory,
       env: { PATH: userEnvironment().PATH, HOME: directory, ACP_TOKEN: 'token' },
       stdio: ['ignore', 'pipe', 'inherit'],
@@ -80,7 +79,7 @@ describeOnNode24('acpx through the relay', () => {
     const relay = `node relay.mjs http://127.0.0.1:${(server.address() as AddressInfo).port}/acp`
     const { directory } = project()
     const { code, stdout, stderr } = await promisify(execFile)(
-      runtime('node-24'),
+      process.execPath,
       [ACPX, '--agent', relay, 'exec', 'Say hello'],
       {
         cwd: directory,

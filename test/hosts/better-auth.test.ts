@@ -6,7 +6,7 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import { link, usePackedProject } from '../package/support/project.ts'
 import { printedCode, recipeFile } from '../support/manual/printed.ts'
 import { within } from '../support/until.ts'
-import { describeOnNode24, serve } from './support.ts'
+import { describeHost, serve } from './support.ts'
 import { typeCheck } from './tutorial-project.ts'
 
 const RECIPE = recipeFile('better-auth.ts')
@@ -76,7 +76,7 @@ async function signUp(url: string, name: string) {
   return { id, post, watch, reconnect: async (origin = url) => (await watch(origin, 'HEAD')).status }
 }
 
-describeOnNode24('the Better Auth recipe', () => {
+describeHost('the Better Auth recipe', () => {
   const project = usePackedProject()
   const start = (...options: string[]) => serve(project().directory, ['app.ts', ...options])
 

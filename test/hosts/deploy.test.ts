@@ -11,7 +11,7 @@ import { printedWith } from '../support/manual/printed.ts'
 import { describeOnPostgres, PostgresServer } from '../support/postgres/server.ts'
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
 import { until } from '../support/until.ts'
-import { describeOnNode24, serve, temporaryFolder } from './support.ts'
+import { describeHost, serve, temporaryFolder } from './support.ts'
 
 const CLIENTS = 200
 const PATIENCE_MS = 60_000
@@ -48,7 +48,7 @@ const APPS = {
     await app.listen({ host: '127.0.0.1' })`,
 }
 
-describeOnNode24('a deploy', () => {
+describeHost('a deploy', () => {
   const project = usePackedProject()
   beforeAll(() => link(project(), 'fastify', 'hono', '@hono/node-server', 'pg', 'redis'))
 

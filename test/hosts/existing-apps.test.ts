@@ -7,12 +7,11 @@ import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
 import webpack from 'webpack'
 import { run, usePackedProject } from '../package/support/project.ts'
-import { runtime } from '../runtimes/installed.ts'
 import { PostgresServer } from '../support/postgres/server.ts'
 import { RedisServer } from '../support/redis/server.ts'
-import { BUILD_MS, describeOnNode24, execute, temporaryFolder } from './support.ts'
+import { BUILD_MS, describeHost, execute, temporaryFolder } from './support.ts'
 
-describeOnNode24('an existing app', () => {
+describeHost('an existing app', () => {
   const project = usePackedProject()
 
   test('installs beside old peers, which work or are refused clearly', { timeout: BUILD_MS }, async () => {
@@ -48,6 +47,6 @@ describeOnNode24('an existing app', () => {
       output: { path: directory, filename: 'bundle.cjs' },
     })
     expect(stats?.compilation.warnings).toEqual([])
-    expect((await run(project(), runtime('node-24'), ['bundle.cjs'])).stdout).toBe('1\n')
+    expect((await run(project(), process.execPath, ['bundle.cjs'])).stdout).toBe('1\n')
   })
 })

@@ -7,11 +7,11 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
 import { link, ROOT, usePackedProject } from '../package/support/project.ts'
 import { PAGE_LIBRARIES, startGuidePage } from './acp-page.ts'
-import { describeOnNode24 } from './support.ts'
+import { describeHost } from './support.ts'
 
 const eventually = <Value>(read: () => Promise<Value>) => expect.poll(read, { timeout: 30_000 })
 
-describeOnNode24('the apps of the guides', () => {
+describeHost('the apps of the guides', () => {
   describeInBrowser('in Chromium', () => {
     const project = usePackedProject()
     let browser: Browser

@@ -11,7 +11,7 @@ import { compile } from '../package/support/compile.ts'
 import { ROOT, usePackedProject } from '../package/support/project.ts'
 import {
   BUILD_MS,
-  describeOnNode24,
+  describeHost,
   execute,
   fencesIn,
   serve,
@@ -76,7 +76,7 @@ async function expectQuickStartToRun(app: string): Promise<void> {
   ).toEqual([])
 }
 
-describeOnNode24('installing the package', () => {
+describeHost('installing the package', () => {
   const project = usePackedProject()
 
   describe.each([
@@ -134,7 +134,7 @@ describeOnNode24('installing the package', () => {
   })
 })
 
-describeOnNode24('a fresh clone', () => {
+describeHost('a fresh clone', () => {
   test('serves the demo and streams an event at the first `npm start`', async () => {
     const cwd = join(await temporaryFolder(), 'a clone')
     await execute(ROOT, 'git', 'clone', '--quiet', await createRepository(), cwd)

@@ -6,7 +6,7 @@ import { beforeAll, expect, test } from 'vitest'
 import { link, usePackedProject } from '../package/support/project.ts'
 import { printedCode } from '../support/manual/printed.ts'
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
-import { describeOnNode24, serve, temporaryFolder } from './support.ts'
+import { describeHost, serve, temporaryFolder } from './support.ts'
 
 const printed = (file: string) => printedCode('production/security.md', file)
 
@@ -40,7 +40,7 @@ app.post('/login/:id', (req, res) => req.login({ id: Number(req.params.id) }, ()
 app.post('/say', (_, res) => res.json(bus.publish({ type: 'said', data: 'still here' })))
 app.listen(0, '127.0.0.1')`
 
-describeOnNode24('a logout in several processes', () => {
+describeHost('a logout in several processes', () => {
   describeOnRedis('on Redis', () => {
     const project = usePackedProject()
     const folder = () => join(project().directory, 'replica')

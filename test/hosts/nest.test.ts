@@ -5,9 +5,9 @@ import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
 import { link, ROOT, usePackedProject } from '../package/support/project.ts'
 import { printedCode } from '../support/manual/printed.ts'
-import { describeOnNode24, execute, serve } from './support.ts'
+import { describeHost, execute, serve } from './support.ts'
 
-describeOnNode24('a NestJS app', () => {
+describeHost('a NestJS app', () => {
   const project = usePackedProject()
 
   beforeAll(async () => {

@@ -9,9 +9,9 @@ import { printedWith, recipeFile } from '../support/manual/printed.ts'
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
 import { AFTER_SIGTERM, buildApp, NEXT_START } from './next-app.ts'
 import { backendAt, expectGracefulExit, replaced, SIGNALS, testOnSharedBackends } from './shutdown-scene.ts'
-import { BUILD_MS, describeOnNode24, filesIn, serve } from './support.ts'
+import { BUILD_MS, describeHost, filesIn, serve } from './support.ts'
 
-describeOnNode24("the manual's Next.js app", () => {
+describeHost("the manual's Next.js app", () => {
   const project = usePackedProject()
   let app: string
   let hasBuildOpenedFile: boolean

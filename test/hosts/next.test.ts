@@ -5,7 +5,7 @@ import REPLY from '../../examples/next/lib/reply.json'
 import { describeInBrowser, faultsOf, launchBrowser, lowContrastOf, overflowOf } from '../demo/browser.ts'
 import { usePackedProject } from '../package/support/project.ts'
 import { AFTER_SIGTERM, buildApp, GATED_PACE, startApp } from './next-app.ts'
-import { BUILD_MS, describeOnNode24 } from './support.ts'
+import { BUILD_MS, describeHost } from './support.ts'
 
 const WORDS = REPLY.split(/(?= )/)
 const QUESTION = 'Hello <b>there</b>'
@@ -46,7 +46,7 @@ function isListening(port: number): Promise<boolean> {
   }).finally(() => socket.destroy())
 }
 
-describeOnNode24('the Next.js example', () => {
+describeHost('the Next.js example', () => {
   describeInBrowser('ten words into a response', () => {
     const project = usePackedProject()
     let folder: string

@@ -9,7 +9,7 @@ import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
 import { usePackedProject } from '../package/support/project.ts'
 import { chaosProxy } from '../support/network/chaos-proxy.ts'
 import { expectExit, openStream, replaced } from './shutdown-scene.ts'
-import { BUILD_MS, describeOnNode24, execute, fencesIn, serve } from './support.ts'
+import { BUILD_MS, describeHost, execute, fencesIn, serve } from './support.ts'
 import { typeCheck } from './tutorial-project.ts'
 
 /** `expected` is the unread count, and then the list. */
@@ -18,7 +18,7 @@ async function expectInbox(tabs: Page[], ...expected: string[]) {
     await expect.poll(() => tab.locator('#unread, li').allTextContents()).toEqual(expected)
 }
 
-describeOnNode24('the notifications app', () => {
+describeHost('the notifications app', () => {
   const project = usePackedProject()
   let directory: string
 

@@ -12,7 +12,6 @@ import { beforeAll, expect, it, onTestFinished } from 'vitest'
 import type { BusStats } from '../../src/index.ts'
 import { compile, textOf } from '../package/support/compile.ts'
 import { link, usePackedProject } from '../package/support/project.ts'
-import { runtime } from '../runtimes/installed.ts'
 import { publishTogether } from '../support/log/shared-bus.ts'
 import { printedWith } from '../support/manual/printed.ts'
 import { freePort } from '../support/network/free-port.ts'
@@ -21,7 +20,7 @@ import { describeOnPostgres, PostgresServer } from '../support/postgres/server.t
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
 import { until, untilAsync } from '../support/until.ts'
 import { APP } from './operations-app.ts'
-import { describeOnNode24, filesIn } from './support.ts'
+import { describeHost, filesIn } from './support.ts'
 
 /** As in OTLP's JSON encoding. */
 interface Span {
@@ -78,7 +77,7 @@ function curl(url: string, lastEventId: number): () => string {
   return () => output
 }
 
-describeOnNode24('the operations page', () => {
+describeHost('the operations page', () => {
   const project = usePackedProject()
   const inProject = (path: string) => join(project().directory, path)
 
@@ -91,7 +90,7 @@ describeOnNode24('the operations page', () => {
   })
 
   async function startApp(backendUrl: string, env: Record<string, string> = {}) {
-    const child = spawn(runtime('node-24'), ['app.ts'], {
+    const child = spawn(process.execPath, ['app.ts'], {
       cwd: project().directory,
       env: {
         BACKEND_URL: backendUrl,
@@ -274,9 +273,7 @@ describeOnNode24('the operations page', () => {
       const before = await logs()
       const inspect = async (key: string) => {
         const options = { cwd: project().directory, env: { DATABASE_URL: url }, timeout: 30_000 }
-        return JSON.parse(
-          (await promisify(execFile)(runtime('node-24'), ['inspect.mjs', key], options)).stdout,
-        )
+        return JSON.parse((await promisify(execFile)(process.execPath, ['inspect.mjs', key], options)).stdout)
       }
       expect(await inspect('room:42')).toMatchObject({ events: events.slice(-5), lastEventId: 8 })
       expect(await inspect('room:typo')).toMatchObject({ events: [], lastEventId: 0 })

@@ -16,7 +16,7 @@ import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
 import { type Project, usePackedProject } from '../package/support/project.ts'
 import { until } from '../support/until.ts'
 import { Scene, type Step } from './pages-scene.ts'
-import { describeOnNode24, fencesIn, filesIn } from './support.ts'
+import { describeHost, fencesIn, filesIn } from './support.ts'
 import { install, typeCheck } from './tutorial-project.ts'
 
 const RING_SIZE = 2
@@ -45,7 +45,7 @@ async function bundle(project: Project): Promise<string> {
   return `${outputFiles[0]?.text}`
 }
 
-describeOnNode24('docs/guides/pages.md', () => {
+describeHost('docs/guides/pages.md', () => {
   describeInBrowser('in Chromium', () => {
     const project = usePackedProject()
     const errors: Error[] = []

@@ -8,7 +8,7 @@ import { link, usePackedProject } from '../package/support/project.ts'
 import { printedCode } from '../support/manual/printed.ts'
 import { describeWithDatabases, sql } from '../support/postgres/bus.ts'
 import { expectExit, replaced } from './shutdown-scene.ts'
-import { describeOnNode24, execute, serve } from './support.ts'
+import { describeHost, execute, serve } from './support.ts'
 
 const create = async (url: string) => (await fetch(`${url}/jobs`, { method: 'POST' })).text()
 
@@ -26,7 +26,7 @@ const LOOKUP = `=> {
   return user === 'visitor' ? undefined : user
 }`
 
-describeOnNode24('persistent-jobs.ts', () => {
+describeHost('persistent-jobs.ts', () => {
   const project = usePackedProject()
   beforeAll(() => link(project(), 'pg'))
 

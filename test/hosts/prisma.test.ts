@@ -12,7 +12,7 @@ import { Follower } from '../support/log/shared-bus.ts'
 import { printedCode } from '../support/manual/printed.ts'
 import { describeWithDatabases, heard, node, sql } from '../support/postgres/bus.ts'
 import { itPublishesWith, MESSAGES_TABLE } from '../support/postgres/orm.ts'
-import { describeOnNode24, userEnvironment } from './support.ts'
+import { describeHost, userEnvironment } from './support.ts'
 
 const FILES = {
   'schema.prisma': `
@@ -59,7 +59,7 @@ interface App {
   say(prisma: Prisma, bus: PostgresBus, text: string): Promise<void>
 }
 
-describeOnNode24('Prisma', () => {
+describeHost('Prisma', () => {
   const project = usePackedProject()
   const inProject = (path: string) => join(project().directory, path)
   let app: App

@@ -6,7 +6,7 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import { link, ROOT, usePackedProject } from '../package/support/project.ts'
 import { describeOnPostgres, PostgresServer } from '../support/postgres/server.ts'
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
-import { describeOnNode24, execute, serve } from './support.ts'
+import { describeHost, execute, serve } from './support.ts'
 
 const OPTIONS = `key: 'board', ringSize: 100, onDiagnostic() {}`
 const PROJECT = `
@@ -32,7 +32,7 @@ const FILES = {
     createServer(async (req, res) => res.end(await read(projection))).listen(3000)`,
 }
 
-describeOnNode24('recover.ts', () => {
+describeHost('recover.ts', () => {
   const project = usePackedProject()
   beforeAll(() => link(project(), 'pg', 'redis'))
 

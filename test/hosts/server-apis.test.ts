@@ -13,7 +13,7 @@ import { WebStream } from '../support/http/surfaces.ts'
 import { until } from '../support/until.ts'
 import { HOSTS, PACKAGES } from './server-apis/hosts.ts'
 import { useHost } from './server-apis/server.ts'
-import { describeOnNode24 } from './support.ts'
+import { describeHost } from './support.ts'
 
 const JSON_POST = { method: 'POST', body: '{"a":1}', type: 'application/json' }
 const TEXT_POST = { method: 'POST', body: 'why', type: 'text/plain' }
@@ -48,7 +48,7 @@ async function openSession(...args: Parameters<typeof createAcpHttpStream>) {
   return { texts, send, next, close: () => reader.cancel() }
 }
 
-describeOnNode24('server APIs', () => {
+describeHost('server APIs', () => {
   const project = usePackedProject()
 
   beforeAll(async () => {

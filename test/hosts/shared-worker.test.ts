@@ -9,7 +9,7 @@ import { printedCode, printedSql } from '../support/manual/printed.ts'
 import { node, sql } from '../support/postgres/bus.ts'
 import { describeOnPgBouncer, PostgresServer, startPgBouncer } from '../support/postgres/server.ts'
 import { replaced } from './shutdown-scene.ts'
-import { describeOnNode24, serve } from './support.ts'
+import { describeHost, serve } from './support.ts'
 
 const PAGE = 'guides/handlers.md'
 
@@ -33,7 +33,7 @@ await chargeOrders(bus, pool, async (order) => {
 }, stop.signal)
 process.exit()`
 
-describeOnNode24('shared-worker.ts', () => {
+describeHost('shared-worker.ts', () => {
   const project = usePackedProject()
 
   beforeAll(async () => {

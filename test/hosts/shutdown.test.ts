@@ -22,7 +22,7 @@ import {
   startRequest,
   testOnSharedBackends,
 } from './shutdown-scene.ts'
-import { describeOnNode24, serve } from './support.ts'
+import { describeHost, serve } from './support.ts'
 
 const MODULES = join(import.meta.dirname, 'node_modules')
 const DEPLOYING = 'production/deploying.md'
@@ -49,7 +49,7 @@ const SUBSCRIPTION_SERVERS = [
   },
 ]
 
-describeOnNode24('a shutdown', () => {
+describeHost('a shutdown', () => {
   const project = usePackedProject()
   beforeAll(async () => {
     await link(project(), 'ws', 'zod')

@@ -6,7 +6,6 @@ import { copyFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { build } from 'esbuild'
 import { link, type Project, ROOT } from '../package/support/project.ts'
-import { runtime } from '../runtimes/installed.ts'
 import { execute, fencesIn, userEnvironment } from './support.ts'
 
 export const FRAMEWORKS = ['trpc', 'nest', 'orpc', 'graphql'] as const
@@ -57,7 +56,7 @@ export async function buildApp(project: Project): Promise<void> {
   })
 }
 
-/** A process on Node 24 that runs the commands of subscriptions-server.mjs or subscriptions-client.mjs. */
+/** A process that runs the commands of subscriptions-server.mjs or subscriptions-client.mjs. */
 export class Remote {
   readonly child: ChildProcess
   output = ''
@@ -66,7 +65,7 @@ export class Remote {
   #lastId = 0
 
   constructor(project: Project, ...args: string[]) {
-    this.child = spawn(runtime('node-24'), args, {
+    this.child = spawn(process.execPath, args, {
       cwd: project.directory,
       env: userEnvironment(),
       stdio: ['ignore', 'pipe', 'pipe', 'ipc'],

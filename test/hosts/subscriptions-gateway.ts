@@ -53,7 +53,7 @@ export async function startGateway(target: number): Promise<Gateway> {
   }
 
   const server = createServer({ noDelay: true }, (client) => {
-    track(client).once('data', (request) => forward(client, request))
+    track(client).once('data', (request: Buffer) => forward(client, request))
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
   onTestFinished(() => {

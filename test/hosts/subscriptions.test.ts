@@ -11,7 +11,7 @@ import { until, untilAsync } from '../support/until.ts'
 import { watchFromAnotherOrigin } from './client-page.ts'
 import { buildApp, type Framework, Remote, Server } from './subscriptions-app.ts'
 import { startGateway } from './subscriptions-gateway.ts'
-import { describeOnNode24 } from './support.ts'
+import { describeHost } from './support.ts'
 
 interface Recipe {
   readonly title: string
@@ -38,7 +38,7 @@ function texts(first: number, last: number): string[] {
   return Array.from({ length: last - first + 1 }, (_, index) => `${first + index} 再開`)
 }
 
-describeOnNode24('the subscription recipes', () => {
+describeHost('the subscription recipes', () => {
   const project = usePackedProject()
   const redis = sharedRedis()
   let a: Server

@@ -1,4 +1,4 @@
-/** Commands and servers of a user's project, on Node 24. */
+/** Commands and servers of a user's project. */
 
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -9,13 +9,13 @@ import { promisify } from 'node:util'
 import { describe, onTestFinished } from 'vitest'
 import { ROOT } from '../package/support/project.ts'
 import { type Fence, fencesOf } from '../package/support/readme.ts'
-import { runtime, SKIPPED } from '../runtimes/installed.ts'
+import { SKIPPED } from '../runtimes/installed.ts'
 import { assertNoNotice } from '../support/notices.ts'
 
 /** The time limit for an install and a build, in milliseconds. */
 export const BUILD_MS = 600_000
 
-export function describeOnNode24(title: string, tests: () => void): void {
+export function describeHost(title: string, tests: () => void): void {
   describe.skipIf(SKIPPED)(SKIPPED ? `${title} (${SKIPPED})` : title, tests)
 }
 
@@ -26,7 +26,7 @@ export function userEnvironment(): NodeJS.ProcessEnv {
   const path = (process.env.PATH ?? '').split(delimiter).filter((folder) => !folder.endsWith('.bin'))
   return {
     ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !added.test(name))),
-    PATH: [dirname(runtime('node-24')), ...path].join(delimiter),
+    PATH: [dirname(process.execPath), ...path].join(delimiter),
     // npm, compilers and frameworks start many times in a run.
     NODE_COMPILE_CACHE: join(ROOT, 'node_modules/.cache/node'),
     npm_config_prefer_offline: 'true',
@@ -68,7 +68,7 @@ export async function filesIn(page: string): Promise<Record<string, string>> {
 /** Runs a server on a free loopback port until the test ends. `exited` resolves with its exit code or signal. */
 export async function serve(cwd: string, args: string[], env: NodeJS.ProcessEnv = {}) {
   const anyPort = join(ROOT, 'test/package/programs/any-port.mjs')
-  const child = spawn(runtime('node-24'), ['--import', anyPort, ...args], {
+  const child = spawn(process.execPath, ['--import', anyPort, ...args], {
     cwd,
     env: { ...userEnvironment(), ...env },
     stdio: ['ignore', 'pipe', 'pipe', 'ipc'],

@@ -17,7 +17,7 @@ import {
   SIGNALS,
   testOnSharedBackends,
 } from './shutdown-scene.ts'
-import { BUILD_MS, describeOnNode24, execute, fencesIn, serve } from './support.ts'
+import { BUILD_MS, describeHost, execute, fencesIn, serve } from './support.ts'
 
 const MODULES = join(import.meta.dirname, 'node_modules')
 const PATIENCE = { timeout: 30_000 }
@@ -81,7 +81,7 @@ async function expectLive(page: Page, count: number): Promise<void> {
   await expect.poll(shown, PATIENCE).toEqual(['live', ...range(1, count).map((id) => `<b>${id}`)])
 }
 
-describeOnNode24('the recipe of the manual', () =>
+describeHost('the recipe of the manual', () =>
   describeInBrowser('in Chromium', () => {
     let browser: Browser
     beforeAll(async () => {

@@ -12,7 +12,7 @@ import { EventBus } from '../../src/index.ts'
 import { serveSse } from '../../src/server/node/index.ts'
 import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
 import { printedWith } from '../support/manual/printed.ts'
-import { describeOnNode24 } from './support.ts'
+import { describeHost } from './support.ts'
 
 /** The clients are resolved at run time, because the type check does not install them. */
 const { resolve } = createRequire(import.meta.url)
@@ -63,7 +63,7 @@ async function startRoute(options: Parameters<typeof serveSse>[3], page = '') {
   return { url, bus, disconnectOnce, drop: () => stream?.destroy() }
 }
 
-describeOnNode24('clients of a route that has switched', () => {
+describeHost('clients of a route that has switched', () => {
   test('smee-client forwards every webhook once across a dropped connection', async () => {
     const { SmeeClient } = await import(resolve('smee-client'))
     const { url, disconnectOnce } = await startRoute({

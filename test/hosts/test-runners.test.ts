@@ -1,10 +1,10 @@
 /** The packed package, under each test runner. */
 
-import { rm, symlink, writeFile } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { entriesOf, link, ROOT, usePackedProject } from '../package/support/project.ts'
-import { describeOnNode24, execute } from './support.ts'
+import { describeHost, execute } from './support.ts'
 
 const IMPORTS = Object.entries({
   assert: 'node:assert',
@@ -42,7 +42,7 @@ test('bug', async () => {
 test('hang', () => assert.rejects(checkEndpoint(() => () => new Promise(() => {}), { timeout: 50 }), { code: 'hung' }))
 `
 
-describeOnNode24('a test suite', () => {
+describeHost('a test suite', () => {
   const project = usePackedProject()
 
   const vitest = [
@@ -50,7 +50,7 @@ describeOnNode24('a test suite', () => {
     'run',
     '--globals',
     '--testTimeout=60000',
-    '--reporter=json',
+    '--reporter=tap-flat',
   ]
   const jest = [join(import.meta.dirname, 'node_modules/jest/bin/jest.js'), '--testTimeout=60000', '--json']
   const nodeTest = ['--test', '--test-reporter=tap']
@@ -80,13 +80,13 @@ describeOnNode24('a test suite', () => {
         expect(EventBus.name).toBe('EventBus')
       })`,
     )
-    expect(await execute(directory, 'node', ...command, `automock.test.${extension}`)).toContain(
-      '"numPassedTests":1,',
+    expect(await execute(directory, 'node', ...command, `automock.test.${extension}`)).toMatch(
+      /"numPassedTests":1,|^1\.\.1\nok /m,
     )
   })
 
   test('automocks every entry with jest.mock, and replaces its functions with jest.spyOn', async () => {
-    await link(project(), 'fast-check')
+    await link(project(), 'fast-check-4')
     await writeFile(
       join(project().directory, 'entries.test.cjs'),
       `test.each(${JSON.stringify(entriesOf(project()))})('resumable-bus%s', (entry) => {
@@ -105,8 +105,8 @@ describeOnNode24('a test suite', () => {
     )
   })
 
-  // Version 5 needs Node 22 and has no CommonJS build.
-  const installedIn = { 4: ROOT, 5: import.meta.dirname }
+  // Version 5 has no CommonJS build.
+  const packages = { 4: 'fast-check-4', 5: 'fast-check' }
   test.each([
     ['vitest.test.mjs', 5, ESM, vitest],
     ['jest.test.cjs', 4, CJS, jest],
@@ -117,10 +117,10 @@ describeOnNode24('a test suite', () => {
     async (file, version, imports, command) => {
       const peer = join(project().directory, 'node_modules/fast-check')
       await rm(peer, { force: true })
-      await symlink(join(installedIn[version], 'node_modules/fast-check'), peer)
+      await link(project(), packages[version])
       await writeFile(join(project().directory, file), imports + SUITE)
       expect(await execute(project().directory, 'node', ...command, file)).toMatch(
-        /"numPassedTests":5,|# pass 5\n/,
+        /"numPassedTests":5,|# pass 5\n|^1\.\.5\n(ok (?!.*# SKIP).*\n){5}/m,
       )
     },
   )

@@ -4,14 +4,13 @@ import { cp, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { link, run, usePackedProject } from '../package/support/project.ts'
-import { runtime } from '../runtimes/installed.ts'
 import { describeOnPostgres, PostgresServer } from '../support/postgres/server.ts'
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
-import { describeOnNode24 } from './support.ts'
+import { describeHost } from './support.ts'
 
 const dataIn = (traces: string) => new Set(traces.match(/(?<=private-)[a-z-]+/g))
 
-describeOnNode24('tracers', () => {
+describeHost('tracers', () => {
   const project = usePackedProject()
   const inProject = (path: string) => join(project().directory, path)
 
@@ -38,7 +37,7 @@ describeOnNode24('tracers', () => {
         ["OpenTelemetry's spans", 'opentelemetry'],
       ])('have no events, idempotency keys or states in %s', async (_, tracer) => {
         const args = ['app.cjs', tracer, redis.url, postgres.url]
-        const { stdout } = await run(project(), runtime('node-24'), args)
+        const { stdout } = await run(project(), process.execPath, args)
         // The app's own script shows that arguments are recorded.
         expect(dataIn(stdout)).toEqual(new Set(['control-redis', 'control-ioredis']))
         expect(stdout).toMatch(/spublish/i)

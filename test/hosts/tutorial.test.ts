@@ -9,7 +9,7 @@ import { ROOT, usePackedProject } from '../package/support/project.ts'
 import { type Fence, fencesOf } from '../package/support/readme.ts'
 import { chaosProxy } from '../support/network/chaos-proxy.ts'
 import { describeOnPostgres, PostgresServer } from '../support/postgres/server.ts'
-import { describeOnNode24, execute, serve } from './support.ts'
+import { describeHost, execute, serve } from './support.ts'
 import { install, typeCheck } from './tutorial-project.ts'
 
 const PAGE = 'docs/start/tutorial.md'
@@ -53,7 +53,7 @@ async function post(url: string, user: string, project: string, task: object): P
   return response.status
 }
 
-describeOnNode24('the tutorial', () => {
+describeHost('the tutorial', () => {
   describeInBrowser('in Chromium', () => {
     const project = usePackedProject()
     let browser: Browser

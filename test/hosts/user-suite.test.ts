@@ -4,7 +4,7 @@ import { copyFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
 import { entriesOf, ROOT, usePackedProject } from '../package/support/project.ts'
-import { describeOnNode24, execute, filesIn } from './support.ts'
+import { describeHost, execute, filesIn } from './support.ts'
 
 const TESTS_WITH_FETCH = 22
 const TESTS_WITHOUT_FETCH = 17
@@ -17,7 +17,7 @@ const FAKE_DATE = {
 const clockOf = (runner: 'jest' | 'vi') =>
   `{ fakeDate: () => ${FAKE_DATE[runner]}, fake: ${runner}.useFakeTimers, restore: ${runner}.useRealTimers, advance: ${runner}.advanceTimersByTimeAsync }`
 
-describeOnNode24("an application's tests", () => {
+describeHost("an application's tests", () => {
   const project = usePackedProject()
   const pathOf = (...parts: string[]) => join(project().directory, ...parts)
 
@@ -25,7 +25,7 @@ describeOnNode24("an application's tests", () => {
     await copyFile(join(import.meta.dirname, 'user-suite.cjs'), pathOf('user-suite.cjs'))
     for (const name of ['vitest', 'react', 'react-dom'])
       await symlink(installed(name), pathOf('node_modules', name))
-    await symlink(join(ROOT, 'node_modules/fast-check'), pathOf('node_modules/fast-check'))
+    await symlink(join(ROOT, 'node_modules/fast-check-4'), pathOf('node_modules/fast-check'))
   })
 
   /** A test file that loads every entry. */

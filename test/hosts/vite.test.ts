@@ -11,10 +11,9 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import { compileScript, parse } from 'vue/compiler-sfc'
 import { describeInBrowser, launchBrowser } from '../demo/browser.ts'
 import { type Project, usePackedProject } from '../package/support/project.ts'
-import { runtime } from '../runtimes/installed.ts'
 import { printedWith } from '../support/manual/printed.ts'
 import { freePort } from '../support/network/free-port.ts'
-import { describeOnNode24, filesIn } from './support.ts'
+import { describeHost, filesIn } from './support.ts'
 import { install, typeCheck } from './tutorial-project.ts'
 
 const printed = (text: string) => printedWith('guides/live-state.md', text)
@@ -59,7 +58,7 @@ async function writeApp(project: Project, apiPort: number): Promise<void> {
     await copyFile(join(import.meta.dirname, name), join(project.directory, name))
 }
 
-describeOnNode24('a single-page app under `vite dev`', () => {
+describeHost('a single-page app under `vite dev`', () => {
   describeInBrowser('in Chromium', () => {
     const project = usePackedProject()
     let apiPort: number
@@ -89,7 +88,7 @@ describeOnNode24('a single-page app under `vite dev`', () => {
     async function startApi(file: string): Promise<() => Promise<void>> {
       const child = fork('vite-server.mjs', [String(apiPort), file], {
         cwd: project().directory,
-        execPath: runtime('node-24'),
+        execPath: process.execPath,
         execArgv: ['--no-warnings'],
       })
       const exited = once(child, 'exit')

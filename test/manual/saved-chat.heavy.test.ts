@@ -1,7 +1,7 @@
 /** What the AI SDK recipe saves while several tabs use one chat. */
 
 import type { UIMessage } from 'ai'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test, vi } from 'vitest'
 import { PROPERTY_TIMEOUT, runs } from '../support/runs.ts'
 import { settle, until } from '../support/until.ts'

@@ -109,7 +109,7 @@ async function runStage(vitest, notes, pending, log) {
     mutants.splice(0, mutant === undefined ? Infinity : mutants.indexOf(mutant) + 1)
   }
   const countPending = () => [...pending.values()].reduce((sum, { mutants }) => sum + mutants.length, 0)
-  for (let before = Infinity; ; ) {
+  for (let before = Infinity; ;) {
     const { detected } = notes
     const plans = new Map()
     for (const [id, test] of pending) {

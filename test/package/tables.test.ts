@@ -1,8 +1,6 @@
 /** `npm run docs` updates these snapshots, which are the pages themselves. */
 
-import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
-import ts from 'typescript'
 import { expect, test } from 'vitest'
 import { recipeFile } from '../support/manual/printed.ts'
 import { readSourceApi } from './support/api.ts'
@@ -24,21 +22,8 @@ test.each([...pages.keys()])('the tables and recipes of %s are current: npm run 
 test("the demos' copies of saved-chat.ts are current: npm run docs", async () => {
   const header = '// Generated from examples/recipes/ai-sdk/saved-chat.ts by `npm run docs`.'
   const copy = recipeFile('ai-sdk/saved-chat.ts').replace(/.*/, header)
-  await expect(copy).toMatchFileSnapshot(join(ROOT, 'examples/next/lib/saved-chat.ts'))
-
-  // Node 20 runs no TypeScript. The compiler would drop blank lines, but keeps comments.
-  const compilerOptions = { target: ts.ScriptTarget.ESNext }
-  const { outputText } = ts.transpileModule(copy.replace(/\n(?=\n)/g, '\n// blank'), { compilerOptions })
-  const biome = [
-    join(ROOT, 'node_modules/@biomejs/biome/bin/biome'),
-    'format',
-    '--stdin-file-path=saved-chat.mjs',
-  ]
-  const script = execFileSync(process.execPath, biome, {
-    cwd: ROOT,
-    input: outputText.replaceAll('// blank', ''),
-  })
-  await expect(`${script}`).toMatchFileSnapshot(join(ROOT, 'examples/chat/saved-chat.mjs'))
+  for (const folder of ['examples/chat', 'examples/next/lib'])
+    await expect(copy).toMatchFileSnapshot(join(ROOT, folder, 'saved-chat.ts'))
 })
 
 test('every option is in a table', () => {

@@ -40,7 +40,7 @@ const project = usePackedProject()
 const fixtures = (await readdir(FIXTURES)).filter((name) => name.endsWith('.ts'))
 
 beforeAll(async () => {
-  await link(project(), '@types/node', 'undici-types', 'fast-check', 'zod', 'valibot', 'arktype')
+  await link(project(), '@types/node', 'undici-types', 'fast-check-4', 'zod', 'valibot', 'arktype')
   for (const [folder, type] of [
     ['esm', 'module'],
     ['cjs', 'commonjs'],

@@ -22,8 +22,7 @@ const CLIENTS = [
 
 /** With the protocol of the package's clients, and that of the app's own `fetch`. */
 const RUNTIMES = [
-  { name: 'node-24', clients: 'HTTP/1.1', own: 'HTTP/1.1' },
-  { name: 'node-26', clients: 'HTTP/1.1', own: 'HTTP/2.0' },
+  { name: 'node', clients: 'HTTP/1.1', own: 'HTTP/2.0' },
   { name: 'bun', clients: 'HTTP/1.1', own: 'HTTP/1.1' },
   { name: 'deno', clients: 'HTTP/1.1', own: 'HTTP/2.0' },
   { name: 'chromium', clients: 'HTTP/2.0', own: 'HTTP/2.0' },

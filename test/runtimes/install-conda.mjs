@@ -1,8 +1,8 @@
 /**
- * Installs the versions of Node.js, the servers and the tools that the tests use, from conda-forge, into `node_modules` beside this file. Those
+ * Installs the servers and the tools that the tests use, from conda-forge, into `node_modules` beside this file. Those
  * that are there already stay. Without conda it installs nothing, and the tests say what they miss.
  *
- *   node test/runtimes/install-conda.mjs [name …]    such as node-22 or valkey; by default all that package.json names
+ *   node test/runtimes/install-conda.mjs [name …]    such as redis-8 or valkey; by default all that package.json names
  *
  * PROGRAMS_FOLDER names another destination.
  */
@@ -10,24 +10,16 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 
-const { nodes, servers, tools } = JSON.parse(readFileSync(join(import.meta.dirname, 'package.json'), 'utf8'))
+const { servers, tools } = JSON.parse(readFileSync(join(import.meta.dirname, 'package.json'), 'utf8'))
 const { PROGRAMS_FOLDER = join(import.meta.dirname, 'node_modules') } = process.env
 const folderOf = (...path) => join(PROGRAMS_FOLDER, ...path)
 
-const programs = [
-  ...nodes.map((version) => ({
-    name: `node-${version}`,
-    spec: `nodejs=${version}`,
-    folder: folderOf('.nodes', version),
-    binary: 'node',
-  })),
-  ...Object.entries({ ...servers, ...tools }).map(([name, spec]) => ({
-    name,
-    spec,
-    folder: folderOf('.servers', name),
-    binary: spec.split('=')[0].replace('postgresql', 'postgres'),
-  })),
-]
+const programs = Object.entries({ ...servers, ...tools }).map(([name, spec]) => ({
+  name,
+  spec,
+  folder: folderOf('.servers', name),
+  binary: spec.split('=')[0].replace('postgresql', 'postgres'),
+}))
 
 function programNamed(name) {
   const program = programs.find((one) => one.name === name)

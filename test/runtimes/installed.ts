@@ -6,13 +6,9 @@ import { join } from 'node:path'
 const INSTALL = 'node test/runtimes/install.mjs'
 
 const manifest = JSON.parse(readFileSync(join(import.meta.dirname, 'package.json'), 'utf8')) as {
-  nodes: string[]
   servers: Record<string, string>
   tools: Record<string, string>
 }
-
-/** `node-22` and so on: the newest Node.js of that version. */
-export const NODES = manifest.nodes.map((version) => `node-${version}`)
 
 /** The other packages are named after their programs. */
 const programOf = (spec: string) => spec.split('=')[0]?.replace('postgresql', 'postgres')
@@ -21,7 +17,6 @@ const BINARIES = new Map([
   ['bun', 'node_modules/@oven/bun-linux-x64/bin/bun'],
   ['deno', 'node_modules/@deno/linux-x64-glibc/deno'],
   ['workerd', 'node_modules/@cloudflare/workerd-linux-64/bin/workerd'],
-  ...manifest.nodes.map((version) => [`node-${version}`, `node_modules/.nodes/${version}/bin/node`] as const),
   ...Object.entries({ ...manifest.servers, ...manifest.tools }).map(
     ([name, spec]) => [name, `node_modules/.servers/${name}/bin/${programOf(spec)}`] as const,
   ),
@@ -57,7 +52,7 @@ function reason(): string | undefined {
 }
 
 export function runtime(name: string): string {
-  const binary = binaryOf(name)
+  const binary = name === 'node' ? process.execPath : binaryOf(name)
   if (!existsSync(binary)) throw new Error(`${name} is not installed: run \`${INSTALL}\``)
   return binary
 }

@@ -1,4 +1,6 @@
 import { execFile } from 'node:child_process'
+import { mkdtempDisposable, readFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect } from 'vitest'
@@ -20,11 +22,12 @@ interface Report {
 
 /** Runs unit tests in another runtime, asserts that all pass, and returns their names. */
 export async function runUnitTests(binary: string, files: readonly string[]): Promise<string[]> {
-  const { stdout } = await promisify(execFile)(binary, [...VITEST, '--reporter', 'json', ...files], {
-    cwd: ROOT,
-    maxBuffer: 2 ** 26,
-  }).catch((error) => error as { stdout: string })
-  const report = JSON.parse(stdout.slice(stdout.indexOf('{'))) as Report
+  await using folder = await mkdtempDisposable(join(tmpdir(), 'resumable-bus-report-'))
+  const file = join(folder.path, 'report.json')
+  const args = [...VITEST, '--reporter=json', `--outputFile=${file}`, ...files]
+  // The report says more about a failure than the exit code.
+  await promisify(execFile)(binary, args, { cwd: ROOT, maxBuffer: 2 ** 26 }).catch(() => {})
+  const report = JSON.parse(await readFile(file, 'utf8')) as Report
   const results = report.testResults.flatMap(({ assertionResults }) => assertionResults)
   const failed = results.filter(({ status }) => status !== 'passed')
   expect(failed.map(({ fullName, failureMessages }) => `${fullName}: ${failureMessages}`)).toEqual([])

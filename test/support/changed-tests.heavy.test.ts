@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { expect, it, onTestFinished } from 'vitest'
-// @ts-expect-error: Node.js 20 runs the script as it is, so it has no types.
+// @ts-expect-error: the script has no types.
 import { changedTests } from './changed-tests.mjs'
 
 const FILES = ['test/a.test.ts', 'test/b.test.ts', 'test/c.test.ts'] as const

@@ -1,6 +1,6 @@
 /** The check that an action leaves nothing behind while its owner, such as a bus, a route or a client, lives on. */
 
-import v8 from 'node:v8'
+import { queryObjects } from 'node:v8'
 import { expect, vi } from 'vitest'
 import { passWithTurns } from './clock.ts'
 import { collect } from './garbage.ts'
@@ -8,9 +8,6 @@ import { collect } from './garbage.ts'
 const WARM_UPS = 5
 const REPEATS = 40
 const ATTEMPTS = 3
-
-/** The types of Node.js 20 lack it. */
-const { queryObjects } = v8 as unknown as { queryObjects(type: object, options: { format: 'count' }): number }
 
 export interface Leftovers {
   /** Lets time pass. Default: a second on the fake clock, which is shorter than any timer that an action must cancel. */
@@ -30,7 +27,7 @@ export async function expectNoLeftovers(
 ): Promise<void> {
   let round = 0
   async function countAfter(rounds: number) {
-    for (const last = round + rounds; round < last; ) await act(++round)
+    for (const last = round + rounds; round < last;) await act(++round)
     await settle()
     // Finalizers and abort signals let go in several steps.
     await collect()

@@ -37,7 +37,7 @@ async function bundle(path: string): Promise<string> {
     bundle: true,
     platform: 'node',
     format: 'cjs',
-    target: 'node20',
+    target: 'node26',
     alias: { ioredis: IOREDIS },
     external: EXTERNAL,
     loader: { '.lua': 'text', '.sql': 'text' },

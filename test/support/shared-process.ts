@@ -1,6 +1,5 @@
 /** Setup for test files that share a process, so that none affects the next. */
 
-import { AsyncLocalStorage } from 'node:async_hooks'
 import { afterAll, vi } from 'vitest'
 
 const forbid = (name: string) => (): never => {
@@ -20,17 +19,6 @@ vi.spyOn = new Proxy(spyOn, {
   },
 })
 
-// Before Node 24, a storage that has run hooks into every promise of the process until it is disabled, which is slow.
-const storages = new Set<AsyncLocalStorage<unknown>>()
-const { run } = AsyncLocalStorage.prototype
-AsyncLocalStorage.prototype.run = new Proxy(run, {
-  apply(target, storage, args) {
-    storages.add(storage)
-    return Reflect.apply(target, storage, args)
-  },
-})
 afterAll(() => {
   vi.spyOn = spyOn
-  AsyncLocalStorage.prototype.run = run
-  for (const storage of storages) storage.disable()
 })

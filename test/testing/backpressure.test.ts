@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { parseCursor } from '../../src/wire/last-event-id/index.ts'
 import { formatSseFrame } from '../../src/wire/sse/index.ts'

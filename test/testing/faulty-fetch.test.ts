@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { faultPlans, faultyFetch } from '../../src/testing/index.ts'
 import { scripted, textReader } from '../support/fetch/answers.ts'

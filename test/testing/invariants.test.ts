@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { assertReplayInvariants, type ReceivedFrame, type ReplayOptions } from '../../src/testing/index.ts'
 import { range } from '../support/bus/frames.ts'
@@ -27,11 +27,11 @@ function verdict(frames: Frames, options: Partial<ReplayOptions> = {}) {
   }
 }
 
-test('without control frames, only the published sequence itself passes', () => {
+test('without control frames, only the published sequence itself passes', async () => {
   const property = fc.property(fc.array(fc.integer({ min: 1, max: 3 }), { maxLength: 4 }), (ids) => {
     expect(verdict(ids, { published: events(3) }) === 'ok').toBe(`${ids}` === '1,2,3')
   })
-  fc.assert(property, { seed: 1, numRuns: 1000 })
+  await fc.assert(property, { seed: 1, numRuns: 1000 })
 })
 
 const even = { filter: ({ id }: { id: number }) => id % 2 === 0 }

@@ -1,6 +1,6 @@
 /** `checkEndpoint` on routes that query a database, or read their cursor from the URL. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { createProjection } from '../../src/extensions/state/index.ts'
 import type { BusEvent, EventBus } from '../../src/index.ts'

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { createProjection } from '../../src/extensions/state/index.ts'
 import { EventBus } from '../../src/index.ts'

@@ -1,5 +1,5 @@
-import fc from 'fast-check'
-import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import * as fc from 'fast-check'
+import { describe, expect, test } from 'vitest'
 import { connectBus, connectChannels } from '../../src/client/index.ts'
 import { createProjection } from '../../src/extensions/state/index.ts'
 import type { EventBus } from '../../src/index.ts'
@@ -38,7 +38,7 @@ describe.each<[string, Open]>([
   const worker = (saves: 'cursor' | 'id') => async (fetch: typeof globalThis.fetch) => {
     const items: unknown[] = []
     let saved: string | number | undefined = 0
-    for (let count = -1; count < items.length; ) {
+    for (let count = -1; count < items.length;) {
       count = items.length
       const stream = open(fetch, saved)
       for await (const { id, data } of stream) {
@@ -142,27 +142,3 @@ describe('the restarts of a strict checkEndpoint', () => {
     expect(failed).toEqual(expected)
   })
 })
-
-test.each(['asyncBeforeEach', 'asyncAfterEach'])(
-  'a global %s runs for each scenario of a strict check, and changes no list',
-  async (name) => {
-    async function listsOfCheck(): Promise<unknown[]> {
-      const lists: unknown[] = []
-      async function consume(fetch: typeof globalThis.fetch): Promise<unknown[]> {
-        const items: unknown[] = []
-        for await (const frame of connectBus(ADDRESS, { fetch })) if (frame.id) items.push(frame.data)
-        lists.push(items)
-        return items
-      }
-      await checkConsumer({ ...numbers, consume, strict: true }, { ...quick, numRuns: 3 })
-      return lists
-    }
-    const expected = await listsOfCheck()
-    const configured = fc.readConfigureGlobal()
-    onTestFinished(() => fc.configureGlobal(configured))
-    const hook = vi.fn(async () => {})
-    fc.configureGlobal({ ...configured, [name]: hook })
-    expect(await listsOfCheck()).toEqual(expected)
-    expect(hook).toHaveBeenCalledTimes(expected.length)
-  },
-)

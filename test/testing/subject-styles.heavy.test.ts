@@ -1,5 +1,5 @@
 import { EventSource } from 'eventsource'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Hono } from 'hono'
 import { streamSSE } from 'hono/streaming'
 import { expect, onTestFinished, test, vi } from 'vitest'

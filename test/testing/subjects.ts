@@ -1,7 +1,7 @@
 /** An endpoint, a consumer and a bus written as a user would, each with bugs that can be switched on. */
 
 import { createParser } from 'eventsource-parser'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { type BusLike, EventBus, type Frame, type SubscribeOptions } from '../../src/index.ts'
 import { parseCursor, parseLastEventId } from '../../src/wire/last-event-id/index.ts'
 import { formatSseCursor, formatSseFields, formatSseFrame } from '../../src/wire/sse/index.ts'

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { isTooDeep, toJson } from '../../src/util/json-depth.ts'
 import { nested, nestedJson } from '../support/bus/nested.ts'
@@ -7,13 +7,13 @@ function depthOf(value: unknown): number {
   return typeof value === 'object' && value ? 1 + Math.max(0, ...Object.values(value).map(depthOf)) : 0
 }
 
-it('counts arrays and objects, but not brackets in strings', () => {
+it('counts arrays and objects, but not brackets in strings', async () => {
   const values = fc.jsonValue({
     stringUnit: fc.constantFrom(...'[]{}"\\a'),
     depthSize: 'medium',
     maxDepth: 6,
   })
-  fc.assert(
+  await fc.assert(
     fc.property(values, fc.nat(4), (value, limit) => {
       expect(isTooDeep(JSON.stringify(value), limit)).toBe(depthOf(value) > limit)
     }),

@@ -1,11 +1,11 @@
 import { runInNewContext } from 'node:vm'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { findJsonLoss } from '../../src/util/json-loss.ts'
 import { nested } from '../support/bus/nested.ts'
 
-it('accepts whatever survives JSON', () => {
-  fc.assert(
+it('accepts whatever survives JSON', async () => {
+  await fc.assert(
     fc.property(fc.jsonValue(), (value) => findJsonLoss(value) === undefined),
     { seed: 1 },
   )

@@ -1,12 +1,10 @@
 import { mock } from 'node:test'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { EventBus } from '../../src/index.ts'
 
 test.each(['before', 'after'])(
   "closing a bus %s the next test enables node:test's timers leaves them intact",
   (when) => {
-    // Node 20 warns that these timers are experimental.
-    vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
     onTestFinished(() => mock.timers.reset())
     mock.timers.enable({ apis: ['setTimeout', 'Date'] })
     const bus = new EventBus({ maxAgeMs: 5000 })

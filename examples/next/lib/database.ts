@@ -1,10 +1,10 @@
+import { DatabaseSync } from 'node:sqlite'
 import type { UIMessage } from 'ai'
-import Database from 'libsql'
 import { singleton } from './singleton'
 
 /** The app's own tables. The bus stores its events in the same file. */
 export const database = singleton('database', () => {
-  const database = new Database(process.env.DATABASE_FILE ?? 'app.db')
+  const database = new DatabaseSync(process.env.DATABASE_FILE ?? 'app.db')
   database.exec(`
     CREATE TABLE IF NOT EXISTS sessions (token TEXT PRIMARY KEY, user TEXT);
     CREATE TABLE IF NOT EXISTS chats (user TEXT, id TEXT, messages TEXT, PRIMARY KEY (user, id));

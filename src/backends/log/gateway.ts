@@ -122,7 +122,7 @@ export class Gateway {
    */
   async retry<T>(request: () => Promise<T>, signal?: AbortSignal, isPaced?: () => boolean): Promise<T> {
     this.followSettings()
-    for (let failures = 0; !this.isClosed && !signal?.aborted; ) {
+    for (let failures = 0; !this.isClosed && !signal?.aborted;) {
       if (this.isAvailable && failures > 0 && isPaced?.()) await sleep(retryDelay(failures++))
       else if (this.isAvailable) {
         try {

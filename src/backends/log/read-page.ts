@@ -14,7 +14,7 @@ export async function readPage(
   const events: BusEvent[] = []
   let length = 0
   // A reply may have nothing but entries of other programs.
-  for (let id = afterId; events.length === 0 && id < toId; ) {
+  for (let id = afterId; events.length === 0 && id < toId;) {
     const entries = await readEntries(gateway, id, toId)
     for (const entry of entries) {
       if (events[0] && entry.id !== events[0].id + events.length) break

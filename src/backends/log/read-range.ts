@@ -9,7 +9,7 @@ export async function readRange(tail: LogTail, afterId: number, toId: number): P
   const inMemory = window.ring.slice(afterId, toId)
   const lastId = (inMemory[0]?.id ?? toId + 1) - 1
   const events: BusEvent[] = []
-  for (let id = afterId; id < lastId; ) {
+  for (let id = afterId; id < lastId;) {
     const entries = await gateway.confirm('readHistory', () => readEntries(gateway, id, lastId))
     for (const entry of entries) {
       const event = readEntry(entry, window)

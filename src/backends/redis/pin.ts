@@ -57,9 +57,7 @@ function loginOf(client: RedisClient): Login {
 }
 
 type Endpoint =
-  | string
-  | number
-  | { url?: string; socket?: Endpoint; host?: string; port?: number; path?: string }
+  string | number | { url?: string; socket?: Endpoint; host?: string; port?: number; path?: string }
 
 function addressOf(endpoint: Endpoint = ''): unknown {
   // Without the credentials of a URL.

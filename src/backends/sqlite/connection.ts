@@ -99,7 +99,7 @@ export class Connection {
       if (inTransaction) return true
       // Fails while a statement is writing, and in better-sqlite3 while any iterator is open.
       this.exec('SAVEPOINT resumable_bus; RELEASE resumable_bus')
-      // `node:sqlite` before Node 22.16 has neither property.
+      // A wrapper may have neither property.
       if (inTransaction === undefined) this.exec('BEGIN; COMMIT')
       return false
     } catch (error) {

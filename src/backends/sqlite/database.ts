@@ -44,7 +44,7 @@ export function openFile(file: string): SqliteDatabase {
   if (!loaded) {
     throw new SqliteBusError(
       'sqlite_missing',
-      'file requires Node 22.13 or later, Deno, or Bun 1.4 or later. On other runtimes, pass an open better-sqlite3 or libsql connection as database',
+      'file requires Node, Deno, or Bun 1.4 or later. On other runtimes, pass an open better-sqlite3 or libsql connection as database',
     )
   }
   const Database = loaded[isBun ? 'Database' : 'DatabaseSync'] as Library[string]

@@ -87,12 +87,7 @@ export type ClientEvicted = ControlEnvelope<
 
 /** Why the events after a cursor cannot be replayed. */
 export type ResyncReason =
-  | 'ring_evicted'
-  | 'epoch_reset'
-  | 'invalid_cursor'
-  | 'not_serialisable'
-  | 'gate_overflow'
-  | 'too_large'
+  'ring_evicted' | 'epoch_reset' | 'invalid_cursor' | 'not_serialisable' | 'gate_overflow' | 'too_large'
 
 /** Some events after the cursor are no longer available, so the client must reload its state. The stream continues. */
 export type StateResyncRequired = ControlEnvelope<

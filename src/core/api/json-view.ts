@@ -10,12 +10,7 @@ type Opaque = ReadonlyMap<unknown, unknown> | ReadonlySet<unknown> | RegExp | Ar
 
 /** Matching this first leaves plain data as it was declared, and ends the recursion for recursive types. */
 type JsonValue =
-  | string
-  | number
-  | boolean
-  | null
-  | readonly JsonValue[]
-  | { readonly [key: string]: JsonValue }
+  string | number | boolean | null | readonly JsonValue[] | { readonly [key: string]: JsonValue }
 
 type JsonView<Value> = unknown extends Value
   ? Value

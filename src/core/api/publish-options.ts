@@ -13,8 +13,6 @@ export interface PublishOptions {
  * `forEach` or an emitter.
  */
 export type PublishArgument<Ignored = never> =
-  | (PublishOptions & object)
-  | Primitive
-  | (unknown extends Ignored ? Ignored : never)
+  (PublishOptions & object) | Primitive | (unknown extends Ignored ? Ignored : never)
 
 type Primitive = number | string | boolean | bigint | symbol | null

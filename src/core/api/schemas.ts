@@ -15,8 +15,7 @@ export interface StandardSchema<Input = unknown, Output = Input> {
 }
 
 type Validation =
-  | { readonly value: unknown; readonly issues?: undefined }
-  | { readonly issues: readonly StandardIssue[] }
+  { readonly value: unknown; readonly issues?: undefined } | { readonly issues: readonly StandardIssue[] }
 
 interface StandardIssue {
   readonly message: string

@@ -23,5 +23,4 @@ export type BusWithEvents<Events> =
 
 /** Any `Source`. If it has an event map, its events after JSON are inferred as `Event`. */
 export type WithJsonEvent<Source, Event> =
-  | Source
-  | (Source & { readonly '~types'?: { readonly json: Event } })
+  Source | (Source & { readonly '~types'?: { readonly json: Event } })

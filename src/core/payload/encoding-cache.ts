@@ -50,7 +50,6 @@ export interface EncodingCache {
 const MAX_WEIGHT = 2 ** 32
 
 /** A base constructor that returns an object makes the derived class install its private fields on that object. */
-// biome-ignore lint/complexity/useArrowFunction: an arrow function is no constructor.
 const Adopt = function (object: object) {
   return object
 } as unknown as new (

@@ -61,7 +61,7 @@ export class ShedKeys extends KeyIndex implements Holder {
 
   weigh(): Weighing {
     const shed = (bytes: number) => {
-      for (const left = this.weight - bytes; this.weight > left; )
+      for (const left = this.weight - bytes; this.weight > left;)
         this.deleteBefore((this.firstId as number) + 1)
     }
     return { bytes: this.weight, shed }

@@ -12,12 +12,7 @@
  * - `bridge_closed`: the bridge was closed.
  */
 export type ConnectionEnd =
-  | 'deleted'
-  | 'expired'
-  | 'agent_gone'
-  | 'overflow'
-  | 'not_initialized'
-  | 'bridge_closed'
+  'deleted' | 'expired' | 'agent_gone' | 'overflow' | 'not_initialized' | 'bridge_closed'
 
 interface OfStream {
   /** The connection that the stream belongs to. */

@@ -89,7 +89,7 @@ export class WebSocketTransport implements TransportStream {
       }
       socket.addEventListener('open', () => this.#wakeSends())
       socket.addEventListener('close', onClosed)
-      // Node.js 22 fires no `close` after a failed handshake.
+      // undici 6 fires no `close` after a failed handshake.
       socket.addEventListener('error', onClosed)
     })
   }

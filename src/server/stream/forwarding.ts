@@ -41,9 +41,7 @@ export function forwardable(response: Response): Response {
 const sourceResponses = /* @__PURE__ */ new WeakMap<ReadableStream, Response>()
 
 function isDecodedByFetch(coding: string): boolean {
-  if (coding !== 'zstd') return /^(x-gzip|gzip|deflate|br|identity)$/.test(coding)
-  // Node 20 has no `navigator`, and its `fetch` decodes zstd from version 24 on.
-  return !/^Node\.js\/2[0-3]$/.test(globalThis.navigator?.userAgent ?? 'Node.js/20')
+  return /^(x-gzip|gzip|deflate|br|zstd|identity)$/.test(coding)
 }
 
 function tokensOf(list: string | null): string[] {

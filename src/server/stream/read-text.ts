@@ -18,7 +18,7 @@ export async function readText(
   const reader = request.body.getReader()
   let text = ''
   try {
-    for (let size = 0; ; ) {
+    for (let size = 0; ;) {
       const { done, value } = await reader.read()
       if (done) return text + decoder.decode()
       size += value.length

@@ -5,8 +5,7 @@ import { addVary, CACHE_CONTROL } from '../stream/cache-headers.ts'
 
 /** Headers in the forms that frameworks use, including numbers, arrays for repeated headers, and undefined values. */
 export type ResponseHeaders =
-  | Readonly<Record<string, string | number | readonly string[] | undefined>>
-  | Headers
+  Readonly<Record<string, string | number | readonly string[] | undefined>> | Headers
 
 /** HTTP/2 forbids them. In HTTP/1.1 they belong to the server, which owns the connection. */
 const HEADERS_OF_THE_CONNECTION =

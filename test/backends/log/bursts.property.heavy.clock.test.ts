@@ -1,6 +1,6 @@
 /** Bursts in several rooms, outages and `close`, on a backend that is slow and unreliable. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
 import { range } from '../../support/bus/frames.ts'

@@ -158,8 +158,6 @@ describe('one step of a fake clock reaches the timeout', () => {
   test('with node:test, which fires timers late, however long the test really took', async () => {
     const { bus } = await held()
     vi.useRealTimers()
-    // Node 20 warns that these timers are experimental.
-    vi.spyOn(process, 'emitWarning').mockImplementationOnce(() => {})
     mock.timers.enable({ apis: ['setTimeout', 'Date'] })
     const outcomes = start(bus, 1)
     const elapsed = vi.spyOn(performance, 'now').mockReturnValue(performance.now() + 60_000)

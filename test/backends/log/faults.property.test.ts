@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createLogBus, type LogBus } from '../../../src/backends/log/index.ts'
 import type { BusEvent, Frame } from '../../../src/index.ts'

@@ -1,6 +1,6 @@
 /** `createLogBus` and what is built on it, against a driver that delays, repeats, reorders and fails requests, and loses its tail. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createLogBus, type LogBus } from '../../../src/backends/log/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'

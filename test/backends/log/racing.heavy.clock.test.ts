@@ -1,6 +1,6 @@
 /** The rules of ../conformance/racing.ts, on a driver that delays, reorders and loses requests and hints. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
 import { checkRecords, nodePlans, race } from '../../conformance/racing.ts'
@@ -25,9 +25,8 @@ test(
       fc.asyncProperty(
         networkPlans,
         settings,
-        nodePlans(8),
-        nodePlans(8),
-        async (faults, { pageSize, ...options }, ...plans) => {
+        fc.tuple(nodePlans(8), nodePlans(8)),
+        async (faults, { pageSize, ...options }, plans) => {
           // A denied request fails for good, which is no race.
           const network = unreliableNetwork({
             ...faults,

@@ -1,6 +1,6 @@
 /** A server that stores one batch at a time. Its replies, announcements and reads have separate delays, so any can overtake another. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { LogFollower, SharedLog } from '../../../src/backends/log/index.ts'
 
 const listOf = <T>(...values: T[]) => fc.array(fc.constantFrom(...values), { minLength: 1, maxLength: 5 })

@@ -1,6 +1,6 @@
 /** Processes with a stored state open, publish bursts, trim, close and crash, while events are evicted and expire. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createLogBus, type LogBus, type SharedLog } from '../../../src/backends/log/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'

@@ -23,7 +23,7 @@ async function slowRedis() {
     const replies: Buffer[] = []
     near.on('error', () => {}).once('data', (hello) => far.write(hello))
     // The alert is fetched in advance, since a client destroys its socket right after ending it.
-    far.on('error', () => {}).on('data', (bytes) => replies.push(bytes))
+    far.on('error', () => {}).on('data', (bytes: Buffer) => replies.push(bytes))
     far.once('data', () => far.end())
     near.on('end', () => near.end(Buffer.concat(replies))).on('close', () => counts.ended++)
     onTestFinished(() => void near.destroy())

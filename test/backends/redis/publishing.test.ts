@@ -69,7 +69,7 @@ describeOnRedis('what two nodes publish without waiting', () => {
       const admin = createClient({ url: server.url })
       await admin.connect()
       const own = String(await admin.sendCommand(['CLIENT', 'ID']))
-      for (let kill = 0; kill < KILLS; ) {
+      for (let kill = 0; kill < KILLS;) {
         const list = String(await admin.sendCommand(['CLIENT', 'LIST']))
         const ids = [...list.matchAll(/^id=(\d+) /gm)]
           .map(([, id]) => id as string)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { readHistory } from '../../../src/index.ts'

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { EventBus, type Frame, readHistory, type SubscribeOptions } from '../../../src/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { SqliteBus } from '../../../src/backends/sqlite/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
@@ -32,13 +32,13 @@ describe('a restart', () => {
 
   test(
     'brings the ring back as it was, by count and by bytes',
-    () => {
+    async () => {
       const sizes = fc.array(fc.array(fc.integer({ min: 60, max: 400 }), { maxLength: 12 }), { maxLength: 8 })
       const caps = fc.record({
         ringSize: fc.integer({ min: 0, max: 12 }),
         maxRingBytes: fc.constantFrom(Infinity, 300, 1500),
       })
-      fc.assert(
+      await fc.assert(
         fc.property(sizes, caps, (turns, options) => {
           const file = new TestFile()
           try {

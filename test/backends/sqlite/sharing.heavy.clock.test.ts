@@ -109,7 +109,7 @@ describe('a file that this process has open', () => {
     next.close()
   })
 
-  // Node 20 has no SQLite of its own. The tests of the runtimes run this file with those that have.
+  // The bus never opens a file with libsql.
   if (SQLITE_LIBRARY !== 'libsql') {
     test('is the same file by every path', () => {
       const file = TestFile.forTest()

@@ -1,6 +1,6 @@
 /** The state of a projection on a bus in a file, which is saved once a second, through any number of restarts. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createProjection, type Snapshot } from '../../../src/extensions/state/index.ts'
 import { publish } from '../../support/bus/bus.ts'

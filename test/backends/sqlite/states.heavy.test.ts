@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { SqliteBusError } from '../../../src/backends/sqlite/index.ts'
 import { createProjection, type Projection } from '../../../src/extensions/state/index.ts'

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { BusRegistry, EventBus, readHistory } from '../../../src/index.ts'
 import { publishBytes } from '../../support/bus/bus.ts'

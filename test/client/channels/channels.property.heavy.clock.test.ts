@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { connectBus, connectChannels, type SseStream } from '../../../src/client/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'

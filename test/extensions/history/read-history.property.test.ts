@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
 import { type BusEvent, EventBus, type HistoryOptions, readHistory } from '../../../src/index.ts'

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { BusRegistry, type EventBus, type Subscription } from '../../../src/index.ts'
 import { framesOf } from '../../support/bus/reading.ts'

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { type BusEvent, BusRegistry, EventBus, type Frame, type Subscription } from '../../../src/index.ts'
 import { sizeOf } from '../../support/bus/bus.ts'
@@ -72,7 +72,7 @@ const step = fc.oneof(
 
 it(
   'maxTotalBytes retains the newest events that fit, and announces the rest as gone',
-  () => {
+  async () => {
     const property = fc.property(
       fc.integer({ min: 1, max: 20_000 }),
       fc.array(limits, { minLength: ROOMS.length, maxLength: ROOMS.length }),
@@ -120,7 +120,7 @@ it(
         for (const { subscription, expected } of replays) expect(replayOf(subscription)).toEqual(expected)
       },
     )
-    fc.assert(property, runs(100))
+    await fc.assert(property, runs(100))
   },
   PROPERTY_TIMEOUT,
 )

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { type EventPattern, matchEvents } from '../../../src/extensions/router/index.ts'
 import { EventBus } from '../../../src/index.ts'
@@ -131,8 +131,8 @@ describe('a filter by patterns', () => {
 
   it(
     'has its bus deliver, whoever joins and leaves, what a naive reading of the patterns matches',
-    () => {
-      fc.assert(
+    async () => {
+      await fc.assert(
         fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
           const { bus, reports } = observedBus()
           const all: {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { compilePattern, matchEvents } from '../../../src/extensions/router/index.ts'
 import { EventBus } from '../../../src/index.ts'
@@ -8,8 +8,8 @@ import { runs } from '../../support/runs.ts'
 const tokens = fc.constantFrom(...'...*()|ab\\\n\0\ud800', '**', '**.', '(a|b)', '__proto__', 'constructor')
 const texts = fc.oneof(fc.string({ unit: tokens, maxLength: 6 }), fc.string({ unit: 'binary' }))
 
-it('any string is refused with a code, or matches as the definition says, also through the index', () => {
-  fc.assert(
+it('any string is refused with a code, or matches as the definition says, also through the index', async () => {
+  await fc.assert(
     fc.property(texts, texts, (pattern, input) => {
       try {
         compilePattern(pattern)

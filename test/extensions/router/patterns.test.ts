@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { compilePattern } from '../../../src/extensions/router/index.ts'
 import { naiveMatch } from '../../support/router/naive-pattern.ts'
@@ -103,8 +103,8 @@ describe('a pattern', () => {
 
   it(
     'matches what a naive recursive reading of its segments matches',
-    () => {
-      fc.assert(
+    async () => {
+      await fc.assert(
         fc.property(
           pattern.filter((text) => text !== ''),
           input,

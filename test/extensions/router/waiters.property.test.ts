@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { AwaitService, type Reply } from '../../../src/extensions/router/index.ts'
 import { EventBus } from '../../../src/index.ts'

@@ -1,6 +1,6 @@
 /** A store and a server with the option `snapshot`, through everything that may happen between them. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createStore } from '../../../src/extensions/state/index.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'

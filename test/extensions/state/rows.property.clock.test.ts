@@ -1,6 +1,6 @@
 /* `rowReducer` against a reducer that spreads its state, whoever reads the rows and whenever. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import {
   createProjection,
@@ -194,8 +194,8 @@ test(
   PROPERTY_TIMEOUT,
 )
 
-test('a direct call returns the state of a spread, and leaves its argument alone', () => {
-  fc.assert(
+test('a direct call returns the state of a spread, and leaves its argument alone', async () => {
+  await fc.assert(
     fc.property(fc.array(edits), (plan) => {
       const model = new Model()
       let rows = model.hold({})

@@ -19,13 +19,12 @@ export const PACKAGES = [
   ...['h3-1', 'h3-2', 'elysia', '@elysiajs/node'],
 ]
 
-const NODES = ['node-20', 'node-24']
 const route = (host: string) => printedRow(PAGE, host)[0]
 
 export const HOSTS: readonly Host[] = [
   {
     name: 'Express',
-    runtimes: NODES,
+    runtimes: ['node'],
     hasNodeApis: true,
     program: `
       import compression from 'compression'
@@ -36,7 +35,7 @@ export const HOSTS: readonly Host[] = [
   },
   {
     name: 'Fastify',
-    runtimes: NODES,
+    runtimes: ['node'],
     hasNodeApis: true,
     program: `
       import Fastify from 'fastify'
@@ -50,7 +49,7 @@ export const HOSTS: readonly Host[] = [
   },
   {
     name: 'Koa',
-    runtimes: NODES,
+    runtimes: ['node'],
     hasNodeApis: true,
     program: `
       import { bodyParser } from '@koa/bodyparser'
@@ -61,7 +60,7 @@ export const HOSTS: readonly Host[] = [
   },
   {
     name: 'Hono',
-    runtimes: NODES,
+    runtimes: ['node'],
     program: `
       import { serve } from '@hono/node-server'
       import { Hono } from 'hono'
@@ -72,7 +71,7 @@ export const HOSTS: readonly Host[] = [
   },
   {
     name: 'h3 1',
-    runtimes: ['node-24'],
+    runtimes: ['node'],
     hasNodeApis: true,
     program: `
       import { createServer } from 'node:http'
@@ -81,21 +80,21 @@ export const HOSTS: readonly Host[] = [
   },
   {
     name: 'h3 2',
-    runtimes: ['node-24', 'bun', 'deno'],
+    runtimes: ['node', 'bun', 'deno'],
     program: `
       import { defineHandler, H3, serve } from 'h3-2'
       serve(new H3().all(path, ${route('Nitro 3, h3 2')}), { port, hostname })`,
   },
   {
     name: 'h3 2 with a rewritten URL',
-    runtimes: ['node-24'],
+    runtimes: ['node'],
     program: `
       import { H3, serve } from 'h3-2'
       serve(new H3().mount('/api', handler), { port, hostname })`,
   },
   {
     name: 'Elysia',
-    runtimes: ['node-24', 'bun'],
+    runtimes: ['node', 'bun'],
     program: `
       import { Elysia } from 'elysia'
       const app = new Elysia({ adapter: globalThis.Bun ? undefined : (await import('@elysiajs/node')).node() })

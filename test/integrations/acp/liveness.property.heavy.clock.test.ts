@@ -1,6 +1,6 @@
 /* Outages around the deadlines of a bridge and its clients, which keep all of their default timers. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import type { Message } from '../../support/acp/agent.ts'
 import { reset } from '../../support/acp/client.ts'

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { resumable } from '../../../src/integrations/fetch/index.ts'
 import { scripted } from '../../support/fetch/answers.ts'

@@ -111,7 +111,7 @@ test('answers whose sources are always ready leave the event loop its turns, how
   for (let key = 0; key < 50; key++) await ask(`${key}`)
   const written = () => taken.reduce((sum, count) => sum + count, 0)
   let most = 0
-  for (let before = written(); before < 50 * 2000; ) {
+  for (let before = written(); before < 50 * 2000;) {
     await new Promise(setImmediate)
     const now = written()
     most = Math.max(most, now - before)

@@ -72,8 +72,7 @@ test('is the whole text, though the user has left', async () => {
 test('is what was written, where the answer was stopped', async () => {
   const { answer, ask, saved } = chat(['half'], false)
   const reader = (await ask()).body?.getReader()
-  for (let text = ''; !text.includes('half'); )
-    text += new TextDecoder().decode((await reader?.read())?.value)
+  for (let text = ''; !text.includes('half');) text += new TextDecoder().decode((await reader?.read())?.value)
   await answer.stop(new Request('http://host/'), 'chat')
   expect(await saved).toEqual({ text: 'half', isStopped: true })
 })

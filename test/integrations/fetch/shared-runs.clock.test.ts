@@ -75,8 +75,7 @@ test('a reader in another process holds the handler back until it leaves, and lo
   for (let n = 0; n < 4; n++) write('x'.repeat(200_000))
   end()
   expect(await after(1000, fast)).toBeUndefined()
-  for (let length = (await next)?.length ?? 0; length < 300_000; )
-    length += (await slow.next())?.length ?? NaN
+  for (let length = (await next)?.length ?? 0; length < 300_000;) length += (await slow.next())?.length ?? NaN
   expect(await after(0, fast)).toBeUndefined()
   await slow.cancel()
   expect(await after(0, fast)).toHaveLength(800_004)

@@ -12,7 +12,7 @@ export const FORMATS = [
 ] as const
 
 export const linkPeers = (project: Project): Promise<void> =>
-  link(project, '@types/node', '@types/pg', '@types/ws', 'fast-check', 'libsql', 'pg', 'redis', 'ws')
+  link(project, '@types/node', '@types/pg', '@types/ws', 'fast-check-4', 'libsql', 'pg', 'redis', 'ws')
 
 /** Copies the program into the project, as a package of this `type`. */
 export async function copyConsumer(project: Project, type: string) {

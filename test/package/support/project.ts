@@ -76,7 +76,7 @@ export async function createProject(): Promise<Project> {
 /** Makes dependencies of `package.json`, `test/package.json` or `test/hosts/package.json` visible to the project. */
 export async function link(project: Project, ...names: string[]): Promise<void> {
   for (const name of names) {
-    const target = join(project.directory, 'node_modules', name)
+    const target = join(project.directory, 'node_modules', name === 'fast-check-4' ? 'fast-check' : name)
     await mkdir(join(target, '..'), { recursive: true })
     const source = ['.', 'test', 'test/hosts']
       .map((folder) => join(ROOT, folder, 'node_modules', name))

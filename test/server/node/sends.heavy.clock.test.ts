@@ -30,7 +30,7 @@ describe('sends that nobody waits for', () => {
     }
     /** Takes what is there every so many milliseconds, until all has come. */
     const readEvery = async (ms: number) => {
-      for (let got = 0; got < MESSAGES * message.length && !stream.closed; ) {
+      for (let got = 0; got < MESSAGES * message.length && !stream.closed;) {
         await until(() => stream.readableLength > 0 || stream.closed || stream.destroyed)
         // Since Node 26, `read()` without a size returns only one buffer.
         got += (stream.read(stream.readableLength) as Buffer | null)?.length ?? 0

@@ -1,6 +1,6 @@
 /** Sessions on a bus whose events, confirmations and sends may each take any time. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { type BusEvent, EventBus, type Frame, type PublishInput } from '../../../src/index.ts'
 import { ResumableSession, type TransportStream } from '../../../src/server/session/index.ts'

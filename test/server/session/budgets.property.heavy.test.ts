@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { EventBus } from '../../../src/index.ts'
 import { type ResumableSession, SessionRegistry } from '../../../src/server/session/index.ts'

@@ -1,6 +1,6 @@
 /** The rules of `busy-room.clock.test.ts` that need a larger room, a backend or random plans. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
 import { EventBus, type EventBusOptions } from '../../../src/index.ts'

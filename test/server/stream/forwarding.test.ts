@@ -1,4 +1,4 @@
-import { expect, it, onTestFinished, vi } from 'vitest'
+import { expect, it } from 'vitest'
 import { forwardable } from '../../../src/server/stream/forwarding.ts'
 import { collect } from '../../support/garbage.ts'
 
@@ -14,12 +14,11 @@ it.each([101, 204, 205, 304, 599, 600])('a fetched response is forwarded with it
 })
 
 it.each([
-  ['gzip', 'Node.js/22', null],
-  ['', 'Node.js/22', '9'],
-  ['zstd', undefined, '9'],
-])('only an undecoded body keeps its length: %j on %s', (coding, userAgent, length) => {
-  vi.stubGlobal('navigator', { userAgent })
-  onTestFinished(() => void vi.unstubAllGlobals())
+  ['gzip', null],
+  ['zstd', null],
+  ['compress', '9'],
+  ['', '9'],
+])('only an undecoded body keeps its length: %j', (coding, length) => {
   const { headers } = forwardable(fetched(200, { 'content-encoding': coding, 'content-length': '9' }))
   expect(headers.get('content-length')).toBe(length)
 })

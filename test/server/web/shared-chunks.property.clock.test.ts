@@ -1,6 +1,6 @@
 /** A wrong chunk would send one user another's events. So each stream of a mixed room is compared with a model. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import { type BusEvent, type BusLike, EventBus, type Frame, type Subscription } from '../../../src/index.ts'
 import { serveChannels, serveSse } from '../../../src/server/node/index.ts'

@@ -1,5 +1,5 @@
 import { createParser } from 'eventsource-parser'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { EventBus } from '../../../src/index.ts'

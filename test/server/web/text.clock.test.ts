@@ -1,7 +1,7 @@
 /** What lets an existing route switch: plain text, a greeting, heartbeats as data, and the checks of `format`. */
 
 import { createParser, type EventSourceMessage } from 'eventsource-parser'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { connectBus, connectSse, watchBus } from '../../../src/client/index.ts'
 import { createStore } from '../../../src/extensions/state/index.ts'

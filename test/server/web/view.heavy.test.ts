@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { connectSse } from '../../../src/client/index.ts'
 import { createStore } from '../../../src/extensions/state/index.ts'

@@ -67,7 +67,7 @@ export class RawClient implements Stream {
     this.socket = connect({ port, host: '127.0.0.1', allowHalfOpen: true })
     this.#bodiless = request.method === 'HEAD'
     this.socket.write(requestText(port, request))
-    this.socket.on('data', (chunk) => this.#take(chunk))
+    this.socket.on('data', (chunk: Buffer) => this.#take(chunk))
     this.socket.on('end', () => {
       // Without a coding that marks its end, a body ends where the connection does.
       if (this.status !== 0 && !this.#chunked && this.#lengthLeft === Infinity) this.ended = true

@@ -168,7 +168,7 @@ export async function chaosProxy(
     if (client.destroyed) return
     const upstream = open()
     client.on('data', (data) => {
-      if (!silenced.has(client)) upstream.write(request(data))
+      if (!silenced.has(client)) upstream.write(request(data as Buffer))
     })
     client.once('end', () => {
       if (!ghosts.has(upstream)) upstream.end()

@@ -1,6 +1,6 @@
 /** Seeded faults for a `MemoryServer`, on a fake clock. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { vi } from 'vitest'
 import type { LogFaults } from '../log/memory-log.ts'
 

@@ -15,7 +15,7 @@ export function separateClient(url: string): RedisClient {
 }
 
 /** The same of `ioredis`. */
-export function separateIoRedis(url: string, options: RedisOptions = {}): RedisClient {
+export function separateIoRedis(url: string, options: Omit<RedisOptions, 'replyMapping'> = {}): RedisClient {
   const client = new Redis(url, { ...options, lazyConnect: true })
   // A client that does not say where it leads shares its connections with no other.
   return {

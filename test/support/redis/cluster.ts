@@ -1,6 +1,6 @@
 /** A Redis Cluster of a test's own, on loopback and ended after the test. Its slots can be moved and its primaries killed. */
 
-import { Cluster, type ClusterOptions } from 'ioredis'
+import { Cluster } from 'ioredis'
 import { createCluster } from 'redis'
 import { freePort } from '../network/free-port.ts'
 import { untilAsync } from '../until.ts'
@@ -138,7 +138,7 @@ export class RedisCluster {
   }
 
   /** The same of `ioredis`. */
-  ioRedis(options: ClusterOptions = {}): Cluster {
+  ioRedis(options: ConstructorParameters<typeof Cluster>[1] = {}): Cluster {
     return new Cluster([{ host: HOST, port: this.#seed.port }], { lazyConnect: true, ...options })
   }
 

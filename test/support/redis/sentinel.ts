@@ -88,7 +88,7 @@ export class RedisSentinel {
   }
 
   /** The same of `ioredis`. */
-  ioRedis(options: RedisOptions = {}): Redis {
+  ioRedis(options: Omit<RedisOptions, 'replyMapping'> = {}): Redis {
     return new Redis({ name: PRIMARY_NAME, sentinels: this.#addresses, lazyConnect: true, ...options })
   }
 

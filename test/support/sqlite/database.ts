@@ -8,17 +8,13 @@ type Open = new (file: string) => SqliteDatabase
 
 const load = createRequire(resolve('test'))
 
-/** The name of the library, and its class. Node 20 has none of its own. */
+/** The name of the library, and its class. */
 const [library, Database] = ((): [string, Open] => {
   // The name or the path of another library to test, such as better-sqlite3.
   const chosen = process.env.SQLITE_LIBRARY
   if (chosen) return [chosen, load(chosen)]
   if ('Bun' in globalThis) return ['bun:sqlite', load('bun:sqlite').Database]
-  try {
-    return ['node:sqlite', load('node:sqlite').DatabaseSync]
-  } catch {
-    return ['libsql', load('libsql')]
-  }
+  return ['node:sqlite', load('node:sqlite').DatabaseSync]
 })()
 
 export const SQLITE_LIBRARY = library

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
   type Cursor,
@@ -47,8 +47,8 @@ const texts = fc.oneof(
 describe('the parsers agree with their grammar', () => {
   it(
     'on any text',
-    () => {
-      fc.assert(
+    async () => {
+      await fc.assert(
         fc.property(texts, (text) => {
           const invalid: string[] = []
           const note = (value: string) => invalid.push(value)
@@ -73,11 +73,11 @@ describe('the parsers agree with their grammar', () => {
 
   it(
     'and throw for no value at all',
-    () => {
+    async () => {
       const throwing = () => {
         throw new Error('from the callback')
       }
-      fc.assert(
+      await fc.assert(
         fc.property(
           fc.anything({ withBigInt: true, withNullPrototype: true, withSymbol: true } as object),
           (value) => {
@@ -99,8 +99,8 @@ describe('the parsers agree with their grammar', () => {
 describe('a cursor', () => {
   it(
     'is read back as it was written',
-    () => {
-      fc.assert(
+    async () => {
+      await fc.assert(
         fc.property(ids, fc.option(epochs, { nil: undefined }), (id, epoch) => {
           const cursor = epoch === undefined ? { id } : { id, epoch }
           expect(parseCursor(formatCursor(cursor))).toStrictEqual(cursor)
@@ -113,8 +113,8 @@ describe('a cursor', () => {
 
   it(
     'is written as it was read, but for leading zeros',
-    () => {
-      fc.assert(
+    async () => {
+      await fc.assert(
         fc.property(texts, (text) => {
           const cursor = parseCursor(text)
           if (cursor)

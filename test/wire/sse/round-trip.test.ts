@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { Frame } from '../../../src/index.ts'
 import { formatSseComment, formatSseFields, formatSseFrame } from '../../../src/wire/sse/index.ts'
@@ -78,8 +78,8 @@ function chunks(text: string, cuts: number[]): string[] {
 describe('any frame', () => {
   it(
     'arrives as it was, in every form',
-    () => {
-      fc.assert(
+    async () => {
+      await fc.assert(
         fc.property(frames, options, (frame, { epoch, data = 'envelope', event = data === 'envelope' }) => {
           const control = CONTROL_TYPES.includes(frame.type)
           const named = control || (event && !['error', 'open', ''].includes(frame.type))
@@ -97,8 +97,8 @@ describe('any frame', () => {
 
   it(
     'arrives whole however the stream is cut into chunks',
-    () => {
-      fc.assert(
+    async () => {
+      await fc.assert(
         fc.property(fc.array(frames, { minLength: 1, maxLength: 5 }), fc.array(fc.nat()), (sent, cuts) => {
           const { events, errors } = read(
             ...chunks(sent.map((frame) => formatSseFrame(frame)).join(''), cuts),
@@ -114,14 +114,14 @@ describe('any frame', () => {
 
   it(
     'has its keys in order, in whatever order it was written',
-    () => {
+    async () => {
       const written = frames.chain((frame) =>
         fc.tuple(
           fc.constant(frame),
           fc.shuffledSubarray(Object.keys(frame), { minLength: Object.keys(frame).length }),
         ),
       )
-      fc.assert(
+      await fc.assert(
         fc.property(written, ([frame, keys]) => {
           const head = ['id', 'v', 'type', 'data', 'originatorClientId', 'system', 'path', '_meta']
           const order = [
@@ -157,8 +157,8 @@ describe('any fields', () => {
 
   it(
     'arrive as they were, with each break as one line feed',
-    () => {
-      fc.assert(
+    async () => {
+      await fc.assert(
         fc.property(fields, fc.array(fc.nat(), { maxLength: 4 }), ({ id, event, data, retry }, cuts) => {
           const text = formatSseFields({ id, event, data, retry })
           const expected: Block = { data: data.replaceAll('\r\n', '\n').replaceAll('\r', '\n') }
@@ -180,12 +180,12 @@ describe('any fields', () => {
 
   it(
     'are refused, or are one block that holds nothing else',
-    () => {
+    async () => {
       const wild = fc.record(
         { id: anyText, event: anyText, data: anyText, retry: fc.double() },
         { requiredKeys: [] },
       )
-      fc.assert(
+      await fc.assert(
         fc.property(wild, (given) => {
           let text: string
           try {
@@ -209,8 +209,8 @@ describe('any fields', () => {
 describe('any comment', () => {
   it(
     'dispatches nothing, wherever between blocks it stands',
-    () => {
-      fc.assert(
+    async () => {
+      await fc.assert(
         fc.property(anyText, frames, fc.array(fc.nat(), { maxLength: 4 }), (comment, frame, cuts) => {
           const block = formatSseFrame(frame)
           const stream = formatSseComment(comment) + block + formatSseComment(comment)

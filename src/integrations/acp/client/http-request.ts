@@ -82,7 +82,7 @@ export async function sendUntilAccepted(
   if (hasNotFoundGrace) policy.onConnected()
   throwIfAborted(signal)
   try {
-    for (let timeouts = 0; ; ) {
+    for (let timeouts = 0; ;) {
       const outcome = await sendOnce(message, settings, rules, timeouts)
       if ('text' in outcome) return outcome
       throwIfAborted(signal)

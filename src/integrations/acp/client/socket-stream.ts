@@ -25,10 +25,7 @@ export interface AcpWebSocketStreamOptions
     | 'onError'
     | 'state'
   > {
-  /**
-   * The class that opens the sockets. Before Node 22, pass the `WebSocket` class of the `ws` package. Default: the
-   * global `WebSocket`.
-   */
+  /** The class that opens the sockets. Default: the global `WebSocket`. */
   WebSocket?: WebSocketConstructor | undefined
   /**
    * Handshake headers, or a function called before each handshake. Browsers cannot set them; authenticate with a cookie
@@ -61,10 +58,8 @@ const SOCKET_RULES = /* @__PURE__ */ Object.assign({}, SHARED_RULES, {
  * ```ts
  * import { client, PROTOCOL_VERSION } from '@agentclientprotocol/sdk'
  * import { createAcpWebSocketStream } from 'resumable-bus/acp'
- * import { WebSocket } from 'ws'
  *
- * // Browsers and Node 22 need no `WebSocket` option.
- * const stream = createAcpWebSocketStream('wss://example.com/acp', { WebSocket })
+ * const stream = createAcpWebSocketStream('wss://example.com/acp')
  * const { agent } = client().connect(stream)
  * await agent.request('initialize', { protocolVersion: PROTOCOL_VERSION, clientCapabilities: {} })
  * ```

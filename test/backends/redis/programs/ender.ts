@@ -10,7 +10,7 @@ async function main(): Promise<void> {
   const closed = bus.close()
   const said = [(await event)?.id, await end.then(() => 'ended'), await closed.then(() => 'closed')]
   await new Promise((resolve) => process.send?.(said, resolve))
-  process.disconnect()
+  process.disconnect?.()
 }
 
 void main()

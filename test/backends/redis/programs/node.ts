@@ -22,7 +22,7 @@ async function main(): Promise<void> {
       server.closeAllConnections()
       server.close()
       // Nothing else may keep it alive.
-      process.disconnect()
+      process.disconnect?.()
       return
     }
     let last = 0

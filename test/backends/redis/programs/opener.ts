@@ -18,7 +18,7 @@ async function main(): Promise<void> {
   } catch (error) {
     process.send?.({ code: (error as { code?: string }).code })
   }
-  process.disconnect()
+  process.disconnect?.()
 }
 
 void main()

@@ -72,7 +72,7 @@ async function main(): Promise<void> {
     },
     close: () =>
       Promise.all(rooms.map(({ bus }) => bus.close())).then(
-        () => void setImmediate(() => process.disconnect()),
+        () => void setImmediate(() => process.disconnect?.()),
       ),
   }
   process.on('message', async (command: keyof typeof commands) =>

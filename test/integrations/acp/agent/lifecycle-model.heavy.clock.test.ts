@@ -5,7 +5,7 @@
  * A killed page stays in its sessions. Yet its user can always open one that has no connected page and no progressing work.
  */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { passWithTurns } from '../../../support/clock.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'

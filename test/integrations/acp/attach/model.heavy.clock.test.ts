@@ -1,6 +1,6 @@
 /** Two attached clients go through random prompts, stops, approvals, cuts, gaps and reloads. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { Message } from '../../../support/acp/agent.ts'
 import { passWithTurns } from '../../../support/clock.ts'

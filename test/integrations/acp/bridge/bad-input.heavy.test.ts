@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { createAcpHttpStream, createAcpWebSocketStream } from '../../../../src/integrations/acp/index.ts'
 import { METHODS } from '../../../../src/integrations/acp/protocol.ts'

@@ -45,19 +45,6 @@ const ODD_REQUESTS: OddRequest[] = [
   { name: 'null', method: 'POST', headers: json, body: 'null' },
   { name: 'a request without a connection', method: 'POST', headers: json, body: prompt({ sessionId: 's' }) },
   {
-    name: 'a second initialize',
-    method: 'POST',
-    headers: json,
-    body: INITIALIZE_JSON,
-    connected: true,
-  },
-  {
-    name: 'initialize without a usable id',
-    method: 'POST',
-    headers: json,
-    body: JSON.stringify({ ...INITIALIZE, id: null }),
-  },
-  {
     name: 'an unknown connection',
     method: 'POST',
     headers: { ...json, 'acp-connection-id': 'nobody' },
@@ -170,6 +157,15 @@ describe('a request', () => {
     const actual = await responseTo((request) => bridge.handleRequest(request), odd)
     expect(actual.status).toBe(expected.status)
     if (expected.json) expect(actual.json).toMatchObject({ id: null, error: { code: -32600 } })
+  })
+
+  it.each([
+    { name: 'a second time', body: INITIALIZE_JSON, connected: true },
+    { name: 'with a null id', body: JSON.stringify({ ...INITIALIZE, id: null }) },
+  ])('to initialize gets a 400 $name', async (odd) => {
+    const { bridge } = scene()
+    const post = { ...odd, method: 'POST', headers: json }
+    expect((await responseTo((request) => bridge.handleRequest(request), post)).status).toBe(400)
   })
 
   it('with another method gets the allowed ones', async () => {

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { fakeBrowser } from '../../../support/client/fake-browser.ts'
 import { passWithTurns } from '../../../support/clock.ts'

@@ -530,7 +530,7 @@ describe('a page that loads its session whenever something is missing', () => {
     const load = () =>
       client.send({ id: `load ${++loads}`, method: 'session/load', params: { sessionId: session } })
     await load()
-    for (let isDone = false; !isDone && loads < 20; ) {
+    for (let isDone = false; !isDone && loads < 20;) {
       await client.receives(isResponseTo(`load ${loads}`))
       const losses = client.received.filter(isOwn('state_resync_required'))
       isDone = losses.length === seen

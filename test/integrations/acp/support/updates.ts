@@ -1,6 +1,6 @@
 /* Arbitrary session updates of every kind. IDs come from small sets, so that updates often meet in one entity. */
 
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { Message } from '../../../support/acp/agent.ts'
 import { textBlock } from './model-agent.ts'
 import type { Version } from './view.ts'

@@ -1,17 +1,16 @@
 /**
- * Runs the unit and server tests on another version of Node.js, with the newest Redis, PostgreSQL and `ioredis`. The default Node.js
- * tests the system's servers and `ioredis` 5, so two runs cover both versions of each.
+ * Runs the unit and server tests with the newest Redis and PostgreSQL, `ioredis` 5 and `libsql`. The other commands test the system's
+ * servers, `ioredis` 6 and `node:sqlite`, so two runs cover both of each.
  *
- *   node test/runtimes/on-node.mjs 24 [--short] [arguments of Vitest]
+ *   node test/runtimes/other-versions.mjs [--short] [arguments of Vitest]
  *
- * `--short` runs only the tests that depend on those versions.
+ * `--short` runs only the tests that depend on them.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { chmodSync, existsSync, mkdtempSync, rmSync } from 'node:fs'
-import { delimiter, dirname, join } from 'node:path'
+import { join } from 'node:path'
 
-const [version, ...rest] = process.argv.slice(2)
-const args = rest.filter((argument) => argument !== '--short')
+const args = process.argv.slice(2).filter((argument) => argument !== '--short')
 const here = import.meta.dirname
 const root = join(here, '../..')
 const programs = join(here, 'node_modules')
@@ -36,18 +35,16 @@ function postgresFolder() {
   return folder
 }
 
-if (!version) throw new Error('name a version of Node.js, such as 24')
-const node = install(`node-${version}`, `.nodes/${version}/bin/node`)
 const env = {
   ...process.env,
-  PATH: dirname(node) + delimiter + process.env.PATH,
   REDIS_SERVER: install('redis-8', '.servers/redis-8/bin/redis-server'),
   POSTGRES_SERVER: install('postgres-18', '.servers/postgres-18/bin/postgres', postgresFolder()),
-  IOREDIS_LIBRARY: 'ioredis-6',
+  IOREDIS_LIBRARY: 'ioredis-5',
+  SQLITE_LIBRARY: 'libsql',
   REDIS_URL: '',
   DATABASE_URL: '',
   WITHOUT_LOAD_TESTS: args.length === 0 ? '1' : '',
-  ONLY_VERSION_TESTS: rest.includes('--short') ? '1' : '',
+  ONLY_VERSION_TESTS: process.argv.includes('--short') ? '1' : '',
 }
 const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--project=unit*', '--project=server*', ...args]
-process.exitCode = spawnSync(node, vitest, { cwd: root, env, stdio: 'inherit' }).status ?? 1
+process.exitCode = spawnSync(process.execPath, vitest, { cwd: root, env, stdio: 'inherit' }).status ?? 1
