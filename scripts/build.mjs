@@ -32,7 +32,6 @@ if (flags['esm-only']) {
   assignCommonJsExports()
   await shareDeclarations()
   importMainDeclarations()
-  detachSseDeclarations()
 }
 
 /**
@@ -96,13 +95,4 @@ function importMainDeclarations() {
     appendFileSync(`dist/${name}.d.ts`, "import './index.js'\n")
     appendFileSync(`dist/${name}.d.cts`, "import './index.cjs'\n")
   }
-}
-
-/** tsup imports a shared type through the main entry, which would make `sse` need `AbortSignal` too. */
-function detachSseDeclarations() {
-  const main = readFileSync('dist/index.d.cts', 'utf8')
-  const [, binding, chunk] = /\b(\w+ as Frame)\b[^}]*\} from ('.+')/.exec(main)
-  const path = 'dist/sse.d.cts'
-  const text = readFileSync(path, 'utf8')
-  writeFileSync(path, text.replace("{ Frame } from './index.cjs'", `{ ${binding} } from ${chunk}`))
 }
