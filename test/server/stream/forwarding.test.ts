@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest'
+import { expect, it, onTestFinished, vi } from 'vitest'
 import { forwardable } from '../../../src/server/stream/forwarding.ts'
 import { collect } from '../../support/garbage.ts'
 
@@ -21,6 +21,13 @@ it.each([
 ])('only an undecoded body keeps its length: %j', (coding, length) => {
   const { headers } = forwardable(fetched(200, { 'content-encoding': coding, 'content-length': '9' }))
   expect(headers.get('content-length')).toBe(length)
+})
+
+it('zstd keeps its Content-Encoding on Deno, whose fetch does not decode it', () => {
+  vi.stubGlobal('Deno', {})
+  onTestFinished(() => void vi.unstubAllGlobals())
+  const { headers } = forwardable(fetched(200, { 'content-encoding': 'zstd' }))
+  expect(headers.get('content-encoding')).toBe('zstd')
 })
 
 it('a fetched response lives as long as its forwarded body, which Node would otherwise cancel', async () => {
