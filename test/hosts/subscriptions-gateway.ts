@@ -13,7 +13,7 @@ export interface Gateway {
   /** Connections that have sent a request. */
   readonly connections: number
   /** Returns the port for a new connection, or how to fail it. */
-  route: () => number | 'reset' | 502
+  route: () => number | 'reset' | 502 | { readonly response: string }
   /** Edits what servers send. It must keep the length. */
   rewrite: (text: string) => string
   /** Ends each stream as its protocol prescribes, in the same packet as the next bytes from its server. */
@@ -34,6 +34,7 @@ export async function startGateway(target: number): Promise<Gateway> {
     gateway.connections++
     const route = gateway.route()
     if (route === 'reset') return void client.resetAndDestroy()
+    if (typeof route === 'object') return void client.end(route.response)
     if (route === 502) return void client.end(BAD_GATEWAY)
     const upstream = track(connect({ port: route, host: '127.0.0.1', noDelay: true }))
     const ending = /websocket/i.test(`${request}`) ? NORMAL_CLOSURE : LAST_CHUNK

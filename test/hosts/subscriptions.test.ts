@@ -240,6 +240,24 @@ describeHost('the subscription recipes', () => {
       await scene.stop()
     })
 
+    if (recipe.framework === 'orpc') {
+      test.each([
+        ["the app's own code", { json: { defined: false, code: 'BANNED', message: 'Banned' } }],
+        ["a proxy's body", { error: 'Forbidden' }],
+      ])('reports a 403 with %s', async (_, body) => {
+        const scene = await setUp(recipe)
+        await scene.watch()
+        const head = 'HTTP/1.1 403 Forbidden\r\nconnection: close\r\ncontent-type: application/json'
+        await scene.outage(async () => {
+          const { connections } = scene.gateway
+          scene.gateway.route = () => ({ response: `${head}\r\n\r\n${JSON.stringify(body)}` })
+          await until(() => scene.gateway.connections > connections)
+        })
+        await scene.expectCalls('load', 'error')
+        await scene.stop()
+      })
+    }
+
     test('completes when the bus ends, also for a client that was disconnected then', async () => {
       const connected = await setUp(recipe)
       await connected.watch()
