@@ -20,7 +20,7 @@ import { Violation } from './violation.ts'
 export interface CheckParameters extends Omit<Parameters, 'examples' | 'reporter' | 'asyncReporter'> {
   /**
    * Milliseconds without progress after which a scenario fails with `code: 'hung'`. Unlike in fast-check, it does not
-   * limit the total duration. Default: 1500, or fast-check's global `timeout` if set. `Infinity` disables it.
+   * limit the total duration. Default: 1500, or the global `timeout` of fast-check 3 or 4. `Infinity` disables it.
    */
   timeout?: number
 }
