@@ -41,8 +41,8 @@ export function forwardable(response: Response): Response {
 const sourceResponses = /* @__PURE__ */ new WeakMap<ReadableStream, Response>()
 
 function isDecodedByFetch(coding: string): boolean {
-  if (coding === 'zstd') return !('Deno' in globalThis)
-  return /^(x-gzip|gzip|deflate|br|identity)$/.test(coding)
+  if ('Deno' in globalThis) return coding === 'gzip' || coding === 'br'
+  return /^(x-gzip|gzip|deflate|br|zstd|identity)$/.test(coding)
 }
 
 function tokensOf(list: string | null): string[] {

@@ -23,11 +23,17 @@ it.each([
   expect(headers.get('content-length')).toBe(length)
 })
 
-it('zstd keeps its Content-Encoding on Deno, whose fetch does not decode it', () => {
+it.each([
+  ['gzip', null],
+  ['br', null],
+  ['zstd', 'zstd'],
+  ['deflate', 'deflate'],
+  ['x-gzip', 'x-gzip'],
+])('Content-Encoding stays if the fetch of Deno has not decoded it: %s', (coding, expected) => {
   vi.stubGlobal('Deno', {})
   onTestFinished(() => void vi.unstubAllGlobals())
-  const { headers } = forwardable(fetched(200, { 'content-encoding': 'zstd' }))
-  expect(headers.get('content-encoding')).toBe('zstd')
+  const { headers } = forwardable(fetched(200, { 'content-encoding': coding }))
+  expect(headers.get('content-encoding')).toBe(expected)
 })
 
 it('a fetched response lives as long as its forwarded body, which Node would otherwise cancel', async () => {
