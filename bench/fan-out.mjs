@@ -302,7 +302,7 @@ async function createEmittery() {
     },
 
     async consume(consumer) {
-      for await (const event of emitter.events('event')) consumer.see(event)
+      for await (const { data } of emitter.events('event')) consumer.see(data)
     },
   }
 }

@@ -100,7 +100,7 @@ async function createEmittery() {
   return {
     on(pattern, handler) {
       const matches = segmentFilter(pattern)
-      emitter.onAny((type, event) => matches(type) && handler(event))
+      emitter.onAny(({ name, data }) => matches(name) && handler(data))
     },
     emit(type, data) {
       emitter.emit(type, Object.freeze({ id: ++id, v: 1, type, data }))
