@@ -144,6 +144,8 @@ function startVitest(mutants, folder) {
     watch: false,
     // The projects of the usual configuration would not have the plugin below.
     config: false,
+    // Each run puts other switches into the same files.
+    fsModuleCache: false,
     root: ROOT,
     include: ['test/**/*.test.ts'],
     exclude: EXCLUDED,
