@@ -66,5 +66,6 @@ export async function gatewayScenario(origin, copies, fetch) {
       })
     }
   }
-  await globalThis.fetch(`${origin}/own`)
+  // The test breaks the network once the server has this request, which may be before its response arrives.
+  await globalThis.fetch(`${origin}/own`).catch(() => {})
 }
