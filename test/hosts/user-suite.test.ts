@@ -3,7 +3,7 @@
 import { copyFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { beforeAll, expect, test } from 'vitest'
-import { entriesOf, ROOT, usePackedProject } from '../package/support/project.ts'
+import { entriesOf, link, usePackedProject } from '../package/support/project.ts'
 import { describeHost, execute, filesIn } from './support.ts'
 
 const TESTS_WITH_FETCH = 22
@@ -25,7 +25,7 @@ describeHost("an application's tests", () => {
     await copyFile(join(import.meta.dirname, 'user-suite.cjs'), pathOf('user-suite.cjs'))
     for (const name of ['vitest', 'react', 'react-dom'])
       await symlink(installed(name), pathOf('node_modules', name))
-    await symlink(join(ROOT, 'node_modules/fast-check-4'), pathOf('node_modules/fast-check'))
+    await link(project(), 'fast-check-4')
   })
 
   /** A test file that loads every entry. */
