@@ -89,7 +89,7 @@ export class WebSocketTransport implements TransportStream {
       }
       socket.addEventListener('open', () => this.#wakeSends())
       socket.addEventListener('close', onClosed)
-      // undici 6 fires no `close` after a failed handshake.
+      // Some `WebSocket` classes fire no `close` after a failed handshake.
       socket.addEventListener('error', onClosed)
     })
   }

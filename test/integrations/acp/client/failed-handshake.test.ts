@@ -9,7 +9,7 @@ import { SocketEnd } from '../../../support/acp/wires.ts'
 import { listen } from '../../../support/http/write-rules.ts'
 import { within } from '../../../support/until.ts'
 
-it('a handshake that fails without a `close` event, as in undici 6, is no timeout', async () => {
+it('a handshake that fails without a `close` event is no timeout', async () => {
   class Refused extends SocketEnd {
     constructor() {
       super()
