@@ -55,6 +55,7 @@ export function checkId(what: string, id: number): number {
 export function checkBounds(bounds: LogBounds): LogBounds {
   for (const name of ['inheritedId', 'firstId', 'lastId'] as const)
     checkId(`${name} from sync`, bounds?.[name])
+  if (bounds.firstHeldId !== undefined) checkId('firstHeldId from sync', bounds.firstHeldId)
   // It becomes part of the `id:` lines of event streams.
   if (readCursor(cursorText(0, bounds.epoch))?.epoch === undefined) {
     throw invalidLog('epoch from sync must match [A-Za-z0-9_-]{1,64}')

@@ -119,6 +119,14 @@ export class MemoryServer {
           this.stored.states.set(name, state)
           this.#faults.onSaved?.(state)
         }),
+      swapState: (name, state, seen, expected) =>
+        this.#request(() => {
+          const states = this.stored?.states
+          const isExpected = (states?.get(name)?.json ?? null) === expected
+          if (isExpected && this.stored?.epoch === state.epoch && !this.#hasLost(seen))
+            states?.set(name, state)
+          return states?.get(name) ?? null
+        }),
     }
   }
 
@@ -177,7 +185,7 @@ export class MemoryServer {
     stored.entries = stored.entries.filter(({ id }) => id > toId)
     for (const [name, state] of stored.states) {
       const lastId = Math.min(state.lastEventId, state.epoch === epoch ? Infinity : stored.inheritedId)
-      if (lastId < toId) stored.states.delete(name)
+      if (lastId < toId && !name.startsWith('handler:')) stored.states.delete(name)
     }
     this.#hint([])
     return 'trimmed'

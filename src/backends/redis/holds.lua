@@ -1,0 +1,97 @@
+-- Keeps the events that stored states lack, beyond the ring. This text goes after that of ring.lua.
+--
+-- A hold is a consumer <ID of the state's last event>:<name> of the group `holds`, since a publisher may have no access to the states. The
+-- last delivered ID of that group is at most the lowest of those IDs, which spares most appends the list. The idle time of the consumer
+-- since:<ID> is how long the stream has held the events after that ID.
+--
+-- A name that exceeds a bound is a consumer of the group `lost` for a minute, in which buses report it.
+
+-- As in holds.ts.
+local max_held_events, max_held_bytes, max_held_ms = 1000000, 268435456, 604800000
+local lost_ms = 60000
+
+local function group_named(groups, name)
+  for _, group in ipairs(groups) do
+    if group[2] == name then return group end
+  end
+end
+
+local function is_handler(name) return string.sub(name, 1, 8) == 'handler:' end
+
+local function hold_of(id, name) return string.format('%.0f:', id) .. name end
+
+-- Many streams can each be within their bounds, and fill the server together. Removing a projection abandons its name in every room, and
+-- nothing shrinks a closed one, so projections get less. Without maxmemory, the limit of a container is unknown.
+local function has_memory_for(name)
+  local can_check, may_ask = pcall(redis.acl_check_cmd, 'INFO')
+  local info = can_check and may_ask and redis.pcall('INFO', 'memory')
+  local function bytes(field) return type(info) == 'string' and tonumber(string.match(info, '\n' .. field .. ':([1-9]%d*)')) end
+  local used, limit = bytes('used_memory') or 0, bytes('maxmemory')
+  if is_handler(name) then return used < 0.75 * (limit or bytes('total_system_memory') or math.huge) end
+  return used < (limit and 0.5 * limit or max_held_bytes)
+end
+
+-- Returns the holds from the lowest ID on, the ID after which the stream holds events, and for how many milliseconds it has.
+local function list_holds()
+  local holds, since_id, held_ms = {}, nil, 0
+  for _, consumer in ipairs(redis.call('XINFO', 'CONSUMERS', KEYS[1], 'holds')) do
+    local id, name = string.match(consumer[2], '^(%d+):(.*)$')
+    if id then
+      holds[#holds + 1] = { id = tonumber(id), name = name }
+    else
+      since_id, held_ms = tonumber(string.match(consumer[2], '%d+')), consumer[6]
+    end
+  end
+  table.sort(holds, function(a, b) return a.id < b.id end)
+  return holds, since_id, held_ms
+end
+
+-- Trims a stream to `entries`, but keeps the events that a state within the bounds lacks. `added` events were just appended, and `total` is as
+-- in append.lua, or 0 if none were. Returns true if a name has lost its hold.
+local function trim_to_holds(groups, last_id, entries, added, total)
+  local key, ring_after, has_lost = KEYS[1], last_id - entries, false
+  local lowest = tonumber(string.sub(group_named(groups, 'holds')[8], 3))
+  if lowest < ring_after then
+    local holds, since_id, held_ms = list_holds()
+    local newest_projection = 0
+    for _, hold in ipairs(holds) do
+      if not is_handler(hold.name) then newest_projection = hold.id end
+    end
+
+    local function is_within_bounds(hold, next_entry)
+      -- Nobody would release the hold of a renamed projection in a closed room. So one that another has left far behind gets none.
+      local is_replaced = not is_handler(hold.name) and hold.id >= ring_after - added and newest_projection - hold.id > 2 * spare_entries
+      return not is_replaced and last_id - hold.id <= max_held_events and total - (tonumber(next_entry[2][6]) or 0) <= max_held_bytes
+        and not (hold.id == since_id and held_ms > max_held_ms) and has_memory_for(hold.name)
+    end
+
+    lowest = last_id
+    for _, hold in ipairs(holds) do
+      local next_id = string.format('0-%.0f', hold.id + 1)
+      local next_entry = hold.id < ring_after and redis.call('XRANGE', key, next_id, next_id)[1]
+      if hold.id >= ring_after or next_entry and is_within_bounds(hold, next_entry) then
+        lowest = hold.id
+        break
+      end
+      redis.call('XGROUP', 'DELCONSUMER', key, 'holds', hold_of(hold.id, hold.name))
+      -- Otherwise an explicit limit has deleted the event.
+      if next_entry then
+        redis.pcall('XGROUP', 'CREATE', key, 'lost', '0')
+        redis.call('XGROUP', 'DELCONSUMER', key, 'lost', hold.name)
+        redis.call('XGROUP', 'CREATECONSUMER', key, 'lost', hold.name)
+        has_lost = true
+      end
+    end
+    redis.call('XGROUP', 'SETID', key, 'holds', string.format('0-%.0f', lowest))
+    if lowest < ring_after and lowest ~= since_id then
+      if since_id then redis.call('XGROUP', 'DELCONSUMER', key, 'holds', string.format('since:%.0f', since_id)) end
+      redis.call('XGROUP', 'CREATECONSUMER', key, 'holds', string.format('since:%.0f', lowest))
+    end
+    -- Without a record, the length of the stream would pass for its ring.
+    if lowest < ring_after and not stored_ring(groups) then redis.call('XGROUP', 'CREATE', key, 'ring:' .. entries .. ':0', '0') end
+  end
+  local kept_after = math.min(ring_after, lowest)
+  if kept_after > 0 then redis.call('XTRIM', key, 'MINID', string.format('0-%.0f', kept_after + 1)) end
+  return has_lost
+end
+
