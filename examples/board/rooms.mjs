@@ -9,8 +9,7 @@ import { chat, isValid, MAX_TEXT_LENGTH, ROOMS } from './public/chat.js'
 const MAX_BODY_BYTES = 3 * MAX_TEXT_LENGTH
 
 async function openRoom(client, name) {
-  // Every process that publishes to a room also runs its projection, so a small ring is enough.
-  const bus = await createRedisBus({ client, key: `board:${name}`, ringSize: 8000 })
+  const bus = await createRedisBus({ client, key: `board:${name}` })
   const presence = await createRedisBus({ client, key: `board:${name}:presence` })
   const messages = createProjection(bus, { ...chat, storeAs: 'messages' })
   await messages.ready

@@ -25,7 +25,7 @@ const STEP_MS = 150
 
 const name = process.env.SERVER_NAME
 const client = createClient({ url: process.env.REDIS_URL })
-const bus = await createRedisBus({ client, key: 'board', ringSize: 100_000 })
+const bus = await createRedisBus({ client, key: 'board' })
 const projection = createProjection(bus, { ...board, storeAs: 'board' })
 await projection.ready
 const rooms = await openRooms(client)

@@ -5,7 +5,7 @@ describeWithDatabases('the history recipes on PostgreSQL', (databases) => {
   historyRecipes(async () => {
     const url = await databases.create()
     return {
-      open: async () => (await node(url)).bus,
+      open: async (options) => (await node(url, options)).bus,
       dump: async () =>
         JSON.stringify(await sql(url, "select schema_to_xml('resumable_bus', true, false, '')")),
     }

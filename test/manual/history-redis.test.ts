@@ -8,7 +8,7 @@ describeOnRedis('the history recipes on Redis', () => {
   historyRecipes(() => {
     const key = `history:${++logs}`
     return {
-      open: async () => (await node(server().url, { key })).bus,
+      open: async (options) => (await node(server().url, { key, ...options })).bus,
       dump: async () =>
         JSON.stringify([
           await server().call('XRANGE', key, '-', '+'),

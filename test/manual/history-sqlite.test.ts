@@ -15,6 +15,6 @@ function dump(file: TestFile): string {
 describe('the history recipes on SQLite', () => {
   historyRecipes(() => {
     const file = TestFile.forTest()
-    return { open: () => file.open(), dump: () => dump(file) }
+    return { open: (options) => file.open(options), dump: () => dump(file) }
   })
 })

@@ -25,7 +25,7 @@ const { startOver } = importPrinted<{
 
 export interface Storage {
   /** Another bus on the same log. */
-  open(): root.BusLike | Promise<root.BusLike>
+  open(options?: { ringSize: number }): root.BusLike | Promise<root.BusLike>
   /** Everything that the backend's own tools can read, as text. */
   dump(): string | Promise<string>
 }
@@ -103,8 +103,9 @@ export function historyRecipes(create: () => Storage | Promise<Storage>): void {
     await projectMessages(room).ready
     await talk(room)
     await room.close()
-    const importer = await open()
-    await Promise.all(Array.from({ length: 12_000 }, () => importer.publish({ type: 'imported' })))
+    // A log with less than the default ring holds nothing for the state.
+    const importer = await open({ ringSize: 100 })
+    await Promise.all(Array.from({ length: 2000 }, () => importer.publish({ type: 'imported' })))
     await importer.close()
 
     for (let attempt = 0; attempt < 2; attempt++) {

@@ -1,9 +1,7 @@
 /** Mistakes that change no behavior, and are printed with their remedy. */
 
 import type { ServerResponse } from 'node:http'
-import { afterEach, describe, expect, test, vi } from 'vitest'
-import { createLogBus } from '../../src/backends/log/index.ts'
-import { createProjection } from '../../src/extensions/state/index.ts'
+import { afterEach, describe, expect, test } from 'vitest'
 import { EventBus } from '../../src/index.ts'
 import { resumable, resumingFetch } from '../../src/integrations/fetch/index.ts'
 import { type NodeRequest, type NodeResponse, serveSse, toNodeHandler } from '../../src/server/node/index.ts'
@@ -12,7 +10,6 @@ import { formatSseFields } from '../../src/wire/sse/index.ts'
 import { useConsole } from '../support/console.ts'
 import { serve } from '../support/http/server.ts'
 import { http2Open } from '../support/http/surfaces.ts'
-import { MemoryServer } from '../support/log/memory-log.ts'
 import { assertNoNotice } from '../support/notices.ts'
 
 const printed = useConsole()
@@ -129,23 +126,4 @@ test.each([
   expect(printed).toEqual([])
   for (const _ of [1, 2]) expect(formatSseFields({ [name]: value })).toBe(`${name}: ${value}\n\n`)
   expect(printed).toEqual([expect.stringContaining('JSON.stringify')])
-})
-
-test('a stored state without load on a default ring is announced once per process, and is no diagnostic', async () => {
-  const onDiagnostic = vi.fn()
-  async function project(busOptions: object, options?: object) {
-    const bus = await createLogBus(new MemoryServer().log(), { onDiagnostic, ...busOptions })
-    await createProjection(bus, { initial: 0, reduce: (count) => count + 1, storeAs: 'count', ...options })
-      .ready
-    await bus.close()
-  }
-  await project({ ringSize: 8000 })
-  await project({ readOnly: true })
-  await project({}, { load: () => null })
-  expect(printed).toEqual([])
-  await project({})
-  await vi.advanceTimersByTimeAsync(120_000)
-  await project({})
-  expect(printed).toEqual([expect.stringMatching(/at most 9000 events.*Set a ringSize.*pass a load/)])
-  expect(onDiagnostic).not.toHaveBeenCalled()
 })

@@ -9,6 +9,5 @@ const client = createClient({ url: process.env.REDIS_URL ?? 'redis://127.0.0.1:6
 export const bus = await createRedisBus<JobEvents>({
   client,
   key: 'board',
-  ringSize: 100_000, // more than the largest bulk publish
   onDiagnostic: console.warn,
 })

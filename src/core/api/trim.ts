@@ -7,7 +7,7 @@ import { type OptionRules, readOptions } from '../../util/read-options.ts'
 /** The options of a bus's `trim`. */
 export interface TrimOptions {
   /**
-   * Trims even if a state stored with `storeAs` lacks those events, and deletes that state. Default: false, so such a `trim` fails
+   * Trims even if a state stored with `storeAs` lacks those events, and deletes that state, or gives its handler a gap. Default: false, so such a `trim` fails
    * with `projection_behind` and deletes nothing.
    *
    * The option has no effect on an in-memory bus.

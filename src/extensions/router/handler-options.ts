@@ -20,17 +20,16 @@ export interface ErrorSource {
 /** Which events `handleEvents` passes to its handler, where it starts, and how it reports errors and gaps. */
 export interface HandleEventsOptions<Type extends string = string> extends EventPattern<Type> {
   /**
-   * Stores the position under this name in a SQLite, PostgreSQL or Redis bus. The handler then resumes after a restart, gets each event at
-   * least once, runs in one process at a time, and retries a failed call after 1 to 30 s. Requires `lastEventId`.
+   * Makes the handler durable under this name, on SQLite, PostgreSQL or Redis. Requires `lastEventId`, which counts only for a new name.
    *
+   * The handler resumes after a restart, gets each event at least once, runs in one process at a time, and retries a failed call after 1 to 30 s.
    * The log holds the events that it has yet to handle, for up to 1,000,000 events, 256 MiB or 7 days. A `ringSize` below the default,
    * `maxRingBytes`, `maxAgeMs`, `ttlMs` and a forced `trim` still delete them, which the handler gets as a gap. The name must be unique among the
    * bus's open handlers.
    */
   readonly storeAs?: string | undefined
   /**
-   * Starts with the retained events after this ID, such as a saved `position`. Default: live events only. With `storeAs`, it counts
-   * only for a new name.
+   * Starts with the retained events after this ID, such as a saved `position`. Default: live events only.
    *
    * Events that are no longer retained are reported as a gap.
    */
@@ -46,7 +45,7 @@ export interface HandleEventsOptions<Type extends string = string> extends Event
   readonly signal?: AbortSignal | undefined
   /**
    * Maximum concurrent calls, started in order. Default: 1; `Infinity` for no limit. Use more than 1 if the handler waits
-   * for an event that it must also handle. With `storeAs`, the maximum is 1,000, and a failed event counts until it succeeds.
+   * for an event that it must also handle. At most 1,000 with `storeAs`.
    *
    * An example is a job that awaits subjobs. With 1, that event stays queued during the wait.
    */
@@ -62,10 +61,10 @@ export interface HandleEventsOptions<Type extends string = string> extends Event
   readonly onError?: ((error: unknown, source: ErrorSource) => unknown) | undefined
   /**
    * Called with the IDs `{ from, to }` of events that were dropped before the handler received them, matching or not. After
-   * an epoch reset, the old epoch's unhandled events are lost, and `to` may be less than `from`. With `storeAs`, it is awaited and
-   * retried like a call.
+   * an epoch reset, the old epoch's unhandled events are lost, and `to` may be less than `from`.
    *
    * `from` and `to` are then IDs of the new epoch, and `to` is less than `from` if that epoch has dropped no events.
+   * With `storeAs`, it is awaited and retried like a call.
    */
   readonly onGap?: ((gap: Gap) => unknown) | undefined
 }
