@@ -34,6 +34,7 @@ const WRITES = {
   check_writable: "check_writable('k')",
   broadcast: "broadcast('{x}')",
   save_state: "save_state('k', 'n', 'e', 1, '1', 0, '')",
+  swap_state: "swap_state('room', 'handler:mails', 'epoch', 0, '{}', 0, '', null)",
 }
 /** These run as their caller, and write through one of the above. */
 const WRAPPERS = [

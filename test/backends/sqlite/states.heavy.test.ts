@@ -154,7 +154,7 @@ test('a name is for one projection of a bus at a time', () => {
   expect(open).toThrow(/storeAs.*"sum"/)
   second.close()
   file.close()
-  file.change("INSERT INTO resumable_bus_states SELECT log, 'sum', 0, '{' FROM resumable_bus_logs")
+  file.change("REPLACE INTO resumable_bus_states SELECT log, 'sum', 0, '{' FROM resumable_bus_logs")
   const again = file.open()
   for (let times = 0; times < 2; times++) {
     expect(() => createProjection(again, { ...sum, storeAs: 'sum' })).toThrow(SqliteBusError)

@@ -66,9 +66,9 @@ export class StoredSubscriber implements GroupMember {
         runner.hurry()
         wake()
       }),
-      onAbort(signal, () => void this.close()),
     ]
     group.subscribers.add(this)
+    this.#cleanups.push(onAbort(signal, () => void this.close()))
     if (bus.closed || signal?.aborted) {
       this.end()
       this.#finished = Promise.resolve()
@@ -80,7 +80,6 @@ export class StoredSubscriber implements GroupMember {
       positions.stayOpenFor?.(settlesWithin(BUS_CLOSE_MS, this.#finished).then(() => {}))
     })
     group.unsaved.add(this)
-    this.#noteChange()
     this.#finished = this.#run().finally(() => {
       forgetBus()
       runner.stopTimers()
@@ -131,6 +130,7 @@ export class StoredSubscriber implements GroupMember {
     for (;;) {
       const isLast = this.signal.aborted && calls.size === 0
       this.#isWoken = false
+      this.#updateSlot()
       let pauseMs: number
       try {
         pauseMs = await this.#runner.step()
@@ -153,12 +153,16 @@ export class StoredSubscriber implements GroupMember {
   }
 
   #noteChange(): void {
+    this.#updateSlot()
+    this.#group.notifyChange()
+  }
+
+  #updateSlot(): void {
     if (!this.signal.aborted && this.isScheduled) this.#reserveSlot()
     else {
       void this.#slot?.return()
       this.#slot = undefined
     }
-    this.#group.notifyChange()
   }
 
   #reserveSlot(): void {

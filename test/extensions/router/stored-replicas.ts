@@ -1,0 +1,79 @@
+/* Replicas of a stored handler on a log in memory, under a fake clock. */
+
+import { afterEach, beforeEach, onTestFinished, vi } from 'vitest'
+import {
+  createLogBus,
+  type LogBus,
+  type LogBusOptions,
+  type SharedLog,
+} from '../../../src/backends/log/index.ts'
+import { type LogFaults, MemoryServer } from '../../support/log/memory-log.ts'
+
+export function useFakeClock(): void {
+  beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'Date', 'performance'] }))
+  afterEach(() => void vi.useRealTimers())
+}
+
+/** Replies need no turn of the event loop, so a step of the clock needs few. */
+export function quickServer(faults: LogFaults = {}): MemoryServer {
+  return new MemoryServer({ delay: () => Promise.resolve(), ...faults })
+}
+
+/** Advances the clock in steps, and lets the handlers act after each. */
+export async function pass(ms: number, stepMs = 100): Promise<void> {
+  for (let left = ms; left >= 0; left -= stepMs) {
+    for (let turn = 0; turn < 8; turn++) await new Promise(setImmediate)
+    if (left > 0) await vi.advanceTimersByTimeAsync(Math.min(left, stepMs))
+  }
+}
+
+export interface Replica {
+  readonly bus: LogBus
+  /** The names of the driver's methods that it has called. */
+  readonly requests: string[]
+  /** Holds up its requests and their replies, and drops its notifications. */
+  cut(): void
+  heal(): void
+}
+
+export async function replicaOn(server: MemoryServer, options: LogBusOptions = {}): Promise<Replica> {
+  const log = server.log()
+  const requests: string[] = []
+  let link: PromiseWithResolvers<void> | undefined
+  const driver: SharedLog = {
+    ...log,
+    watch: (follower) =>
+      log.watch?.({
+        onEntries: (entries) => link || follower.onEntries(entries),
+        onChange: () => link || follower.onChange(),
+        onBroadcast() {},
+        onAvailable: () => follower.onAvailable(),
+        onUnavailable: (error) => follower.onUnavailable(error),
+      }),
+  }
+  for (const name of ['sync', 'read', 'loadState', 'swapState'] as const) {
+    driver[name] = async (...args: unknown[]) => {
+      requests.push(name)
+      await link?.promise
+      const reply = await Reflect.apply(log[name] as () => unknown, log, args)
+      await link?.promise
+      return reply
+    }
+  }
+  const opening = createLogBus(driver, { onDiagnostic() {}, ...options })
+  let bus: LogBus | undefined
+  void opening.then((opened) => (bus = opened))
+  for (await pass(0); !bus;) await pass(100)
+  onTestFinished(() => void bus?.close())
+  return {
+    bus,
+    requests,
+    cut() {
+      link ??= Promise.withResolvers()
+    },
+    heal() {
+      link?.resolve()
+      link = undefined
+    },
+  }
+}
