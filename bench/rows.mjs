@@ -1,6 +1,7 @@
 /**
  * CPU time to import rows by ID, one event for each, into a projection, a store, and a React page in Chromium. The server of the
  * last two is another process, and is not measured. Their listener and component list the keys of every state that they are told of.
+ * The stored projection includes storing the events, and its last save.
  */
 
 import { once } from 'node:events'
@@ -9,14 +10,16 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { EventBus } from '../dist/index.js'
 import { serveSse } from '../dist/node.js'
+import { createSqliteBus } from '../dist/sqlite.js'
 import { createProjection, createStore, rowReducer } from '../dist/state.js'
-import { forkCompanion } from './harness/tools.mjs'
+import { forkCompanion, temporaryDatabase } from './harness/tools.mjs'
 
 const SIZES = [2000, 20_000, 200_000]
 const ROWS_PER_TURN = 100
 
 const TARGETS = [
   { title: 'a projection', open: openProjection },
+  { title: 'a projection with `storeAs` on SQLite', open: openStoredProjection },
   { title: 'a store', open: openStore },
   { title: 'a React page', open: openPage },
 ]
@@ -96,6 +99,20 @@ function openProjection(spreads) {
     })
     bus.close()
     return ms
+  }
+}
+
+function openStoredProjection(spreads) {
+  const file = temporaryDatabase()
+  let imports = 0
+  return (size) => {
+    const bus = createSqliteBus({ file, key: `import-${imports++}` })
+    const projection = createProjection(bus, { ...ordersOf(spreads), storeAs: 'orders' })
+    return cpuMsOf(async () => {
+      await publishRows(bus, size)
+      checkCount('rows', Object.keys(projection.value).length, size)
+      bus.close()
+    })
   }
 }
 

@@ -18,6 +18,7 @@ const SECTION_ORDER = [
   'PostgreSQL',
   'History',
   'Router',
+  'Stored handlers',
 ]
 
 /** How the names of baselines begin that someone could use instead. The rest are bare code or our own variants. */
@@ -25,6 +26,7 @@ const PEERS = [
   '`events.on',
   '`ws`',
   'better-sse',
+  'BullMQ',
   'Bun',
   'Emittery',
   'EventEmitter2',
@@ -32,6 +34,7 @@ const PEERS = [
   'it-pushable',
   'mitt',
   'nchan',
+  'pg-boss',
   'Repeater',
   'resumable-stream',
   'RxJS',
@@ -57,6 +60,10 @@ once as many end as start. A proxy adds ${ROUND_TRIP_MS} ms to each round trip t
 The time to the first byte runs from the request to the response headers, and includes creating the log. resumable-stream stores no tokens, and an app need not await it as we do here.
 A first byte that takes seconds means that the machine cannot sustain that load.`
 
+const STORED_HANDLERS = `One process works off a backlog of 12,000 events or jobs, with calls that do nothing. The queues have the same concurrency, and their defaults unless a name says otherwise.
+They do more: they record each job's result, and share jobs among processes. By default, each pg-boss worker takes one job every 2 s, and \`burstWhenBatchFull\` removes that pause.
+Its batches use that option too. BullMQ takes one job at a time, since only the commercial BullMQ Pro has batches. Concurrent requests can share a round trip.`
+
 const CAPTIONS = { 'Busy room': BUSY_ROOM, 'Many responses': MANY_RESPONSES }
 
 /** What a reader of a section's table must know to compare its figures. */
@@ -67,6 +74,7 @@ const SECTION_NOTES = {
     'Of the other libraries, only RxJS keeps a history, in a `ReplaySubject`. The rest cannot replay, so they do less work.',
   ACP: 'A usual session has 10 turns with 20 KB of output each.',
   Router: 'The emitters in this section keep no history and cannot replay, so they do less work.',
+  'Stored handlers': STORED_HANDLERS,
 }
 
 /** Of the rows in which a peer leads, those that most users would notice. Lower is better in each. */
