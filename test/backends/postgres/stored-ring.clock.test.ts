@@ -105,19 +105,27 @@ describeWithDatabases('a bus without ringSize', (databases) => {
 })
 
 describeOnPostgres('a dump of revision 7', () => {
-  it('restores over the current revision with its ring, before the process has checked the schema', async () => {
+  // Revision 9 has objects that the dump does not drop, so its `drop schema` and `create schema` fail.
+  it.each([
+    {
+      how: 'after the schema was dropped',
+      prelude: 'drop schema resumable_bus cascade;',
+      flags: ['--single-transaction', '--set=ON_ERROR_STOP=1'],
+    },
+    { how: 'over the current revision, despite errors', prelude: '', flags: [] },
+  ])('restores with its ring $how, before the process has checked the schema', async ({ prelude, flags }) => {
     vi.useFakeTimers({ toFake: ['performance'] })
     onTestFinished(() => void vi.useRealTimers())
     const server = await PostgresServer.start()
     await sql(server.url, REVISION_7)
     await fill(server.url, 10_000)
-    const dump = await server.run('pg_dump', ['--clean'])
+    const dump = await server.run('pg_dump', ['--clean', '--if-exists'])
     const pool = poolOf(server.url)
     const before = (await node('', { pool })).bus
     await before.publish({ type: 'lost' })
     const { epoch } = before
 
-    await server.run('psql', ['--single-transaction', '--set=ON_ERROR_STOP=1', '--file=-'], dump)
+    await server.run('psql', [...flags, '--file=-'], prelude + dump)
     await node('', { pool, key: 'new' })
     const { bus } = await node('', { pool })
     expect(await bus.publish({ type: 'said' })).toMatchObject({ id: 10_001 })
