@@ -51,9 +51,14 @@ export function readFixture(root: string, folder: string) {
   return { folder, written, hasArchive: files.includes(ARCHIVE) }
 }
 
-const fixtures = readdirSync(FIXTURES, { withFileTypes: true })
+const folders = readdirSync(FIXTURES, { withFileTypes: true })
   .filter((entry) => entry.isDirectory())
-  .map(({ name }) => readFixture(FIXTURES, name))
+  .map(({ name }) => name)
+const isOfHolds = (folder: string) => folder.startsWith('holds-')
+const fixtures = folders.filter((folder) => !isOfHolds(folder)).map((folder) => readFixture(FIXTURES, folder))
+
+/** The folders that `write-holds.mjs` wrote. See held-data.ts. */
+export const HOLD_FIXTURES = folders.filter(isOfHolds)
 
 export function fixturesOf(backend: Backend): { folder: string; stored: Stored }[] {
   return fixtures.flatMap(({ folder, written: { [backend]: stored } }) => (stored ? { folder, stored } : []))
