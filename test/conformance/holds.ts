@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest'
 import { createProjection } from '../../src/extensions/state/index.ts'
 import { readHistory } from '../../src/index.ts'
 import { range } from '../support/bus/frames.ts'
+import { SlowHandler } from '../support/router/router.ts'
 import { until } from '../support/until.ts'
 import {
   importEvents,
@@ -66,11 +67,16 @@ export function holds(start: StartStoredSite): void {
 
     it('holds an import for a handler whose call is running', async () => {
       const bus = await (await start()).open()
-      const call = Promise.withResolvers<void>()
-      const { got, done } = record(bus, { type: 'rare' }, () => call.promise)
+      const slow = new SlowHandler()
+      const { got, done } = record(
+        bus,
+        { type: 'rare' },
+        (event, context) => event.id === 1 && slow.handle(event, context),
+      )
       await done()
       await importEvents(bus, IMPORTED)
-      call.resolve()
+      await until(() => slow.calls.length === 1)
+      await slow.finish(1)
       await done()
       expect(got).toEqual(RARE_IDS)
     })

@@ -39,7 +39,9 @@ export interface Replica {
 export async function replicaOn(server: MemoryServer, options: LogBusOptions = {}): Promise<Replica> {
   const log = server.log()
   const requests: string[] = []
-  let link: PromiseWithResolvers<void> | undefined
+  /** Set while the link is cut. */
+  let link: Promise<void> | undefined
+  let reconnect = () => {}
   const driver: SharedLog = {
     ...log,
     watch: (follower) =>
@@ -54,9 +56,9 @@ export async function replicaOn(server: MemoryServer, options: LogBusOptions = {
   for (const name of ['sync', 'read', 'loadState', 'swapState'] as const) {
     driver[name] = async (...args: unknown[]) => {
       requests.push(name)
-      await link?.promise
+      await link
       const reply = await Reflect.apply(log[name] as () => unknown, log, args)
-      await link?.promise
+      await link
       return reply
     }
   }
@@ -69,10 +71,10 @@ export async function replicaOn(server: MemoryServer, options: LogBusOptions = {
     bus,
     requests,
     cut() {
-      link ??= Promise.withResolvers()
+      link ??= new Promise((resolve) => (reconnect = resolve))
     },
     heal() {
-      link?.resolve()
+      reconnect()
       link = undefined
     },
   }
