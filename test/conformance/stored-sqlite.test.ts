@@ -57,6 +57,30 @@ describe(`with ${SQLITE_LIBRARY}`, () => {
     expect([calls, next.handler.position]).toEqual([[[2, 2]], 3])
   })
 
+  it('gives a handler a gap for an event that cannot be read', async () => {
+    const file = TestFile.forTest()
+    await publish(file.open(), 3)
+    file.close()
+    file.change(
+      `update resumable_bus_events set json = replace(json, '"id":2,"v":1,"type":"tick"', '"id":2,"v":1,"type":""')`,
+    )
+    expect(await work(file.open({ onDiagnostic() {} }))).toEqual([1, { from: 2, to: 2 }, 3])
+  })
+
+  it('records nothing through a closed bus, so a call that outlives it is repeated', async () => {
+    const file = TestFile.forTest()
+    file.open({}, 'keeps the file open')
+    const bus = file.open()
+    await publish(bus, 1)
+    const slow = new SlowHandler()
+    const { handler, errors } = record(bus, {}, slow.handle)
+    await until(() => slow.calls.length === 1)
+    bus.close()
+    await slow.finish(1)
+    await handler.close()
+    expect([errors, await work(file.open())]).toEqual([[], [1]])
+  })
+
   it('records a finished call when its bus is closed', async () => {
     const file = TestFile.forTest()
     const bus = file.open()

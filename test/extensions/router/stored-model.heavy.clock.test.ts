@@ -90,6 +90,8 @@ class Model {
   readonly #processes: Process[] = []
   /** Also those that are shutting down. */
   readonly #all: Process[] = []
+  readonly #handled = new Set<number>()
+  /** The last one of each token, until another call starts for it. */
   readonly #successes = new Map<number, Success>()
   readonly #callCounts = new Map<number, number>()
   /** The IDs of the matching events that the log has or had, by token. */
@@ -141,7 +143,7 @@ class Model {
   async end(): Promise<number[]> {
     for (const at of [0, 1, 2]) await this.#disturb('thaw', at)
     const isInGap = (id: number) => this.#gaps.some(({ from, to }) => from <= id && id <= to)
-    const lost = () => [...this.#ids].filter(([token, id]) => !this.#successes.has(token) && !isInGap(id))
+    const lost = () => [...this.#ids].filter(([token, id]) => !this.#handled.has(token) && !isInGap(id))
     await pass(15_000, 1000)
     for (let second = 0; second < 900 && lost().length > 0; second++) await pass(1000, 500)
     for (const process of [...this.#processes, this.#publisher]) void process.bus.close()
@@ -189,6 +191,7 @@ class Model {
     if (count <= failures) throw new Error('bounced')
     if (process.isDead || signal.aborted) return
     const mayRepeat = process.isFrozen || performance.now() <= this.#unsettledUntil
+    this.#handled.add(token)
     this.#successes.set(token, { by: process, at: performance.now(), mayRepeat })
   }
 

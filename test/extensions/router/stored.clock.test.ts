@@ -1,7 +1,7 @@
 /* The clocks and faults of a stored handler. test/conformance/stored-handlers.ts has the rules for every backend. */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
 import { handleEvents, startRouter } from '../../../src/extensions/router/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
@@ -113,14 +113,37 @@ describe('the claim', () => {
     expect([calls, a.requests.filter((name) => name === 'swapState').length]).toEqual([[[1, false]], 4])
   })
 
+  test('is looked at once a second by a waiting replica, however many events arrive', async () => {
+    const { a, b } = await replicas()
+    record(a.bus, {}, hang)
+    await send(a, 'placed')
+    record(b.bus)
+    for (let n = 0; n < 50; n++) await send(a, 'placed')
+    expect(b.requests.filter((name) => name === 'loadState').length).toBeLessThanOrEqual(5)
+  })
+
+  test('aborts a call as soon as the log has lost it, also for a signal that is read later', async () => {
+    const { server, a } = await replicas()
+    const slow = new SlowHandler()
+    record(a.bus, {}, slow.handle)
+    await send(a, 'placed')
+    server.stored?.states.clear()
+    await pass(2500)
+    expect(slow.call(1).context.signal.aborted).toBe(true)
+  })
+
   test('costs no request while the handler is idle, and one a second for events that do not match', async () => {
     const { a } = await replicas()
     record(a.bus, { type: 'rare' })
     await pass(1000)
     const count = () => a.requests.splice(0).filter((name) => name !== 'sync').length
     expect(count()).toBe(1)
+    await send(a, 'rare', 'usual')
+    await pass(2000)
+    count()
+    const looks = vi.spyOn(a.bus, 'lastEventId', 'get')
     await pass(20_000, 1000)
-    expect(count()).toBe(0)
+    expect([count(), looks.mock.calls.length]).toEqual([0, 0])
     for (let n = 0; n < 30; n++) await send(a, 'usual')
     expect(count()).toBeLessThanOrEqual(4)
   })
@@ -141,7 +164,115 @@ test('a call that hangs is reported after 30 s, and whenever its time has double
   ])
 })
 
+test('a single call that hangs is reported again, also while close waits for it', async () => {
+  const { a } = await replicas()
+  const { handler, errors } = record(a.bus, {}, hang)
+  await pass(100_000, 10_000)
+  await send(a, 'placed')
+  void handler.close()
+  await pass(65_000, 500)
+  expect(errors).toMatchObject(Array(2).fill({ code: 'hung', message: expect.stringContaining('event 1') }))
+})
+
+describe('a backend that fails', () => {
+  test('is left to the bus to report, and the handler goes on afterward', async () => {
+    const { server, a } = await replicas()
+    const slow = new SlowHandler()
+    const { errors } = record(a.bus, {}, slow.handle)
+    await send(a, 'placed', 'placed')
+    server.kill()
+    await slow.finish(1)
+    await pass(60_000, 500)
+    server.up()
+    await pass(1500)
+    expect([slow.started, errors]).toEqual([[1, 2], []])
+  })
+
+  test('with a refusal is reported, and asked less and less often however many events arrive', async () => {
+    let isDenied = true
+    const server = quickServer()
+    const log = server.log()
+    const swapState: typeof log.swapState = (...call) =>
+      isDenied
+        ? Promise.reject(Object.assign(new Error('no'), { code: 'denied' }))
+        : (log.swapState?.(...call) as never)
+    const bus = await createLogBus({ ...log, swapState })
+    const { got, errors } = record(bus)
+    for (let n = 0; n < 60; n++) {
+      void bus.publish({ type: 'placed' })
+      await pass(1000, 500)
+    }
+    expect(errors.length).toBeGreaterThan(5)
+    expect(errors.length).toBeLessThan(14)
+    isDenied = false
+    await pass(31_000, 1000)
+    await pass(3000, 20)
+    expect(got).toHaveLength(60)
+    void bus.close()
+  })
+})
+
+describe('closing from inside', () => {
+  test('before the first await does not wait for that call, but for the others', async () => {
+    const { a } = await replicas()
+    const steps: string[] = []
+    await send(a, 'placed', 'placed')
+    const { handler } = record(a.bus, { concurrency: 2 }, async ({ id }) => {
+      await (id === 1 ? sleep(1000) : handler.close())
+      steps.push(`${id}`)
+    })
+    await pass(1500)
+    expect(steps).toEqual(['1', '2'])
+  })
+
+  test('does not count as an interruption of that call', async () => {
+    const { a, b } = await replicas()
+    record(a.bus, {}, (_, { signal, close }) => signal.aborted || close())
+    await send(a, 'placed')
+    const successor = record(b.bus)
+    await pass(2000)
+    expect(successor.got).toEqual([])
+  })
+})
+
+test('a closed handler leaves no timer, and no longer delays its bus', async () => {
+  const { bus } = await replicaOn(quickServer(), { checkIntervalMs: Infinity })
+  const timers = vi.getTimerCount()
+  const { handler } = record(bus)
+  void bus.publish({ type: 'placed' })
+  await pass(100)
+  await handler.close()
+  expect(vi.getTimerCount()).toBe(timers)
+})
+
+test('a backlog is read a page at a time', async () => {
+  const server = quickServer({ pageSize: 500 })
+  await send(await replicaOn(server), ...Array(1000).fill('placed'))
+  const { bus, requests } = await replicaOn(server)
+  const { got } = record(bus, { concurrency: 50 })
+  await pass(200, 20)
+  expect([got.length, requests.filter((name) => name === 'read').length]).toEqual([1000, 2])
+})
+
+test('a handler works on a bus that has no subscriber slot left', async () => {
+  const full = await replicaOn(quickServer(), { maxSubscribers: 1 })
+  full.bus.subscribe()
+  const { got, errors } = record(full.bus)
+  await send(full, 'placed')
+  expect([got, errors]).toEqual([[1], []])
+})
+
 describe('a change of the pattern', () => {
+  test('drops a failed event that no replica wants any more', async () => {
+    const { a } = await replicas()
+    const old = record(a.bus, { type: '*' }, fail)
+    await send(a, 'refunded', 'placed')
+    await old.handler.close()
+    const narrow = record(a.bus, { type: 'placed' })
+    await pass(7000)
+    expect(narrow.got).toEqual([2])
+  })
+
   test('makes an old replica wait for a new one, however long the log was quiet', async () => {
     const { a, b } = await replicas()
     const old = record(a.bus, { type: 'placed' })
@@ -314,9 +445,11 @@ test('a stored state that is no ledger is reported, and left alone', async () =>
 
 test('a handler that is stopped from the start stores nothing', async () => {
   const { server, a } = await replicas()
-  const { handler } = record(a.bus, { signal: AbortSignal.abort() })
-  await handler.close()
-  expect([handler.closed, server.stored?.states.size]).toEqual([true, 0])
+  const aborted = record(a.bus, { signal: AbortSignal.abort() }).handler
+  void a.bus.close()
+  const late = record(a.bus).handler
+  await Promise.all([aborted.close(), late.close()].map((closing) => closing.then(() => {})))
+  expect([aborted.closed, late.closed, server.stored?.states.size]).toEqual([true, true, 0])
 })
 
 test('storeAs refuses what cannot work, at once', async () => {
@@ -337,12 +470,14 @@ test('storeAs refuses what cannot work, at once', async () => {
     () => record(a.bus, { storeAs: '' }),
     () => record(a.bus, { lastEventId: '3' as never }),
     () => record(a.bus, { epoch: 3 as never }),
+    () => record(a.bus, { signal: {} as never }),
+    () => record(a.bus, { label: 3 as never }),
     () => createProjection(a.bus, { initial: 0, reduce: (state) => state, storeAs: 'handler:mails' }),
     () => record(readOnly.bus),
     () => record(minimal),
   ]
   expect(starts.map(codeOf)).toEqual([
-    ...Array(7).fill('invalid_argument'),
+    ...Array(9).fill('invalid_argument'),
     'read_only',
     'backend_unsupported',
   ])
