@@ -400,6 +400,23 @@ describe('a new epoch', () => {
     expect(await failOver(2)).toEqual([1, 2, 3, { from: 3, to: 2 }, 3])
   })
 
+  test('does not skip an event for an ID that did not match two epochs ago', async () => {
+    const { server, a, b } = await replicas()
+    const { got } = record(a.bus, { type: 'placed' })
+    await pass(100)
+    const backup = structuredClone(server.stored)
+    await send(a, 'other')
+    a.cut()
+    for (const [epoch, stored] of Object.entries({ second: () => backup, third: () => server.stored })) {
+      server.stored = Object.assign(stored() as never, { epoch, inheritedId: stored()?.lastId })
+      await b.bus.catchUp()
+      await send(b, 'placed')
+    }
+    a.heal()
+    await pass(3000)
+    expect(got).toEqual([1, 2])
+  })
+
   test('starts over in a log that was deleted', async () => {
     const { server, a } = await replicas()
     const { got, handler } = record(a.bus)

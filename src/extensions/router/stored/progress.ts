@@ -39,6 +39,11 @@ export class Progress {
     this.#skipped = { epoch, patterns, afterId: passedId, toId: this.passedIdOf(stored) + 1 }
   }
 
+  /** After a failover, those IDs may stand for other events. The stored ledger is safe, since the log has kept it together with its events. */
+  forgetSkipped(): void {
+    this.#skipped = undefined
+  }
+
   passedIdOf({ epoch, patterns, passedId }: Ledger): number {
     const skipped = this.#skipped
     const continues = skipped?.epoch === epoch && skipped.patterns === patterns && skipped.afterId <= passedId

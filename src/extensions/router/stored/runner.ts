@@ -103,7 +103,9 @@ export class Runner {
   onFrame(frame: BusEvent | StateResyncRequired): void {
     if (frame.id === undefined) {
       const { reason, lastDeliveredId = 0 } = (frame as StateResyncRequired).data
-      if (reason === 'epoch_reset') this.#lastOfEarlierEpoch = lastDeliveredId
+      if (reason !== 'epoch_reset') return
+      this.#lastOfEarlierEpoch = lastDeliveredId
+      this.#parts.progress.forgetSkipped()
       return
     }
     const { patterns, progress } = this.#parts
