@@ -92,6 +92,19 @@ export function holds(start: StartStoredSite): void {
       expect((await countOn(restarted)).value).toBe(before + IMPORTED)
     })
 
+    it('shrinks to its ring once a projection has caught up, without a publish', async () => {
+      const site = await start()
+      const first = await site.open()
+      await countOn(first)
+      await first.close()
+      await runImport(site)
+      const second = await site.open()
+      await countOn(second)
+      await second.close()
+      await site.open()
+      await expect.poll(site.countStored).toBeLessThanOrEqual(RING_ENTRIES + 1000)
+    })
+
     it('holds events until the slowest name has them', async () => {
       const site = await withStoppedHandler()
       await work(await site.open(), { storeAs: 'slow', type: 'rare' })

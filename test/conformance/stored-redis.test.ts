@@ -98,6 +98,20 @@ describeOnRedis('Redis', () => {
     expect(await fillTo(0.9)).toEqual([RING_ENTRIES, 'count', 'handler:mails'])
   })
 
+  it.each([0, 3])(
+    'holds events for a projection that is down while another runs, after %i events',
+    async (before) => {
+      const { open } = siteOn(server())
+      const bus = await open()
+      const down = await countOn(bus, 'down')
+      await countOn(bus, 'running')
+      await publish(bus, before)
+      down.close()
+      await importEvents(bus, IMPORTED)
+      expect((await countOn(await open(), 'down')).value).toBe(before + IMPORTED)
+    },
+  )
+
   it('holds nothing for a projection that its successor has left behind', async () => {
     const site = siteOn(server())
     const bus = await site.open()

@@ -2,7 +2,8 @@
 --
 -- A hold is a consumer <ID of the state's last event>:<name> of the group `holds`, since a publisher may have no access to the states. The
 -- last delivered ID of that group is at most the lowest of those IDs, which spares most appends the list. The idle time of the consumer
--- since:<ID> is how long the stream has held the events after that ID.
+-- since:<ID> is how long the stream has held the events after that ID. The consumer added:<ID>:<name> is the last projection that was added to
+-- the stream, and its last ID at that time.
 --
 -- A name that exceeds a bound is a consumer of the group `lost` for a minute, in which buses report it.
 
@@ -20,6 +21,9 @@ local function is_handler(name) return string.sub(name, 1, 8) == 'handler:' end
 
 local function hold_of(id, name) return string.format('%.0f:', id) .. name end
 
+-- No hold has a lower ID.
+local function lowest_hold(groups) return tonumber(string.sub(group_named(groups, 'holds')[8], 3)) end
+
 -- Many streams can each be within their bounds, and fill the server together. Removing a projection abandons its name in every room, and
 -- nothing shrinks a closed one, so projections get less. Without maxmemory, the limit of a container is unknown.
 local function has_memory_for(name)
@@ -31,38 +35,40 @@ local function has_memory_for(name)
   return used < (limit and 0.5 * limit or max_held_bytes)
 end
 
--- Returns the holds from the lowest ID on, the ID after which the stream holds events, and for how many milliseconds it has.
+-- Returns the holds from the lowest ID on, and the other two consumers, if the group has them.
 local function list_holds()
-  local holds, since_id, held_ms = {}, nil, 0
+  local holds, since, added = {}
   for _, consumer in ipairs(redis.call('XINFO', 'CONSUMERS', KEYS[1], 'holds')) do
-    local id, name = string.match(consumer[2], '^(%d+):(.*)$')
-    if id then
-      holds[#holds + 1] = { id = tonumber(id), name = name }
-    else
-      since_id, held_ms = tonumber(string.match(consumer[2], '%d+')), consumer[6]
-    end
+    local kind, id, name = string.match(consumer[2], '^(%a*):?(%d+):?(.*)$')
+    local parsed = { consumer = consumer[2], id = tonumber(id), name = name, idle_ms = consumer[6] }
+    if kind == 'since' then since = parsed elseif kind == 'added' then added = parsed else holds[#holds + 1] = parsed end
   end
   table.sort(holds, function(a, b) return a.id < b.id end)
-  return holds, since_id, held_ms
+  return holds, since, added
 end
 
--- Trims a stream to `entries`, but keeps the events that a state within the bounds lacks. `added` events were just appended, and `total` is as
+-- Trims a stream to `entries`, but keeps the events that a state within the bounds lacks. `count` events were just appended, and `total` is as
 -- in append.lua, or 0 if none were. Returns true if a name has lost its hold.
-local function trim_to_holds(groups, last_id, entries, added, total)
+local function trim_to_holds(groups, last_id, entries, count, total)
   local key, ring_after, has_lost = KEYS[1], last_id - entries, false
-  local lowest = tonumber(string.sub(group_named(groups, 'holds')[8], 3))
+  local lowest = lowest_hold(groups)
   if lowest < ring_after then
-    local holds, since_id, held_ms = list_holds()
-    local newest_projection = 0
+    local holds, since, added = list_holds()
+    local added_hold
     for _, hold in ipairs(holds) do
-      if not is_handler(hold.name) then newest_projection = hold.id end
+      if added and hold.name == added.name then added_hold = hold end
+    end
+
+    -- Nobody would release the hold of a renamed projection in a closed room. It shows as a saved state that has not moved since another
+    -- projection was added, and that this one has left far behind when it leaves the ring.
+    local function is_renamed(hold)
+      return added_hold and not is_handler(hold.name) and hold.id > 0 and hold.id <= added.id
+        and hold.id >= ring_after - count and added_hold.id - hold.id > 2 * spare_entries
     end
 
     local function is_within_bounds(hold, next_entry)
-      -- Nobody would release the hold of a renamed projection in a closed room. So one that another has left far behind gets none.
-      local is_replaced = not is_handler(hold.name) and hold.id >= ring_after - added and newest_projection - hold.id > 2 * spare_entries
-      return not is_replaced and last_id - hold.id <= max_held_events and total - (tonumber(next_entry[2][6]) or 0) <= max_held_bytes
-        and not (hold.id == since_id and held_ms > max_held_ms) and has_memory_for(hold.name)
+      return last_id - hold.id <= max_held_events and total - (tonumber(next_entry[2][6]) or 0) <= max_held_bytes
+        and not (since and hold.id == since.id and since.idle_ms > max_held_ms) and not is_renamed(hold) and has_memory_for(hold.name)
     end
 
     lowest = last_id
@@ -73,7 +79,7 @@ local function trim_to_holds(groups, last_id, entries, added, total)
         lowest = hold.id
         break
       end
-      redis.call('XGROUP', 'DELCONSUMER', key, 'holds', hold_of(hold.id, hold.name))
+      redis.call('XGROUP', 'DELCONSUMER', key, 'holds', hold.consumer)
       -- Otherwise an explicit limit has deleted the event.
       if next_entry then
         redis.pcall('XGROUP', 'CREATE', key, 'lost', '0')
@@ -83,8 +89,8 @@ local function trim_to_holds(groups, last_id, entries, added, total)
       end
     end
     redis.call('XGROUP', 'SETID', key, 'holds', string.format('0-%.0f', lowest))
-    if lowest < ring_after and lowest ~= since_id then
-      if since_id then redis.call('XGROUP', 'DELCONSUMER', key, 'holds', string.format('since:%.0f', since_id)) end
+    if lowest < ring_after and not (since and since.id == lowest) then
+      if since then redis.call('XGROUP', 'DELCONSUMER', key, 'holds', since.consumer) end
       redis.call('XGROUP', 'CREATECONSUMER', key, 'holds', string.format('since:%.0f', lowest))
     end
     -- Without a record, the length of the stream would pass for its ring.

@@ -5,6 +5,13 @@ import { runSoon } from '../../util/run-soon.ts'
 import type { KeptState, OpenLog } from './open-log.ts'
 import type { Tables } from './tables.ts'
 
+/** Checking the holds of a log may read all its events, so that is done when an ID passes a multiple of this, whatever process publishes it. */
+const CHECK_STEP = 1000
+
+export function isCheckDue(earlierId: number, id: number): boolean {
+  return Math.floor(id / CHECK_STEP) !== Math.floor(earlierId / CHECK_STEP)
+}
+
 /** The bytes that a state may lack. 0 if the log holds nothing. As for the ring, the bus with the highest limits decides. */
 function heldBytesLimit({ members }: OpenLog): number {
   return Math.max(0, ...Array.from(members, ({ maxHeldBytes }) => maxHeldBytes))

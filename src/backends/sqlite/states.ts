@@ -53,6 +53,7 @@ export class FileStates implements StateFile {
     const forget = () => {
       store()
       log.states.delete(state)
+      file.queue.releaseHeld(log)
     }
     return {
       stored,
