@@ -10,7 +10,6 @@ import { until } from '../support/until.ts'
 import { countOn, holds, IMPORTED, RING_ENTRIES } from './holds.ts'
 import { storedHandlers } from './stored-handlers.ts'
 import { importEvents, lostHolds, type StoredSite, work } from './stored-site.ts'
-import { publish } from './world.ts'
 
 const KEY = 'room:1'
 
@@ -19,6 +18,12 @@ function siteOn(server: RedisServer, url = server.url): StoredSite {
     open: async (options) => (await node(url, { key: KEY, ...options })).bus,
     countStored: async () => Number(await server.call('XLEN', KEY)),
   }
+}
+
+/** Lowers `maxmemory` until the server uses this share of it. */
+async function fillTo(server: RedisServer, share: number): Promise<void> {
+  const used = Number(/used_memory:(\d+)/.exec(String(await server.call('INFO', 'memory')))?.[1])
+  await server.call('CONFIG', 'SET', 'maxmemory', `${Math.round(used / share)}`)
 }
 
 describeOnRedis('Redis', () => {
@@ -87,40 +92,44 @@ describeOnRedis('Redis', () => {
     ;(await countOn(bus)).close()
     await work(bus)
     await importEvents(bus, IMPORTED, 'x'.repeat(1000))
-    async function fillTo(share: number) {
-      const used = Number(/used_memory:(\d+)/.exec(String(await own.call('INFO', 'memory')))?.[1])
-      await own.call('CONFIG', 'SET', 'maxmemory', `${Math.round(used / share)}`)
+    async function fillAndCheck(share: number) {
+      await fillTo(own, share)
       await bus.catchUp?.()
       return [await site.countStored(), ...names]
     }
-    expect(await fillTo(0.4)).toEqual([IMPORTED])
-    expect(await fillTo(0.6)).toEqual([IMPORTED, 'count'])
-    expect(await fillTo(0.9)).toEqual([RING_ENTRIES, 'count', 'handler:mails'])
+    expect(await fillAndCheck(0.4)).toEqual([IMPORTED])
+    expect(await fillAndCheck(0.6)).toEqual([IMPORTED, 'count'])
+    expect(await fillAndCheck(0.9)).toEqual([RING_ENTRIES, 'count', 'handler:mails'])
   })
 
-  it.each([0, 3])(
-    'holds events for a projection that is down while another runs, after %i events',
-    async (before) => {
-      const { open } = siteOn(server())
-      const bus = await open()
-      const down = await countOn(bus, 'down')
-      await countOn(bus, 'running')
-      await publish(bus, before)
-      down.close()
-      await importEvents(bus, IMPORTED)
-      expect((await countOn(await open(), 'down')).value).toBe(before + IMPORTED)
-    },
-  )
-
-  it('holds nothing for a projection that its successor has left behind', async () => {
-    const site = siteOn(server())
-    const bus = await site.open()
-    const old = await countOn(bus, 'v1')
-    await publish(bus, 1)
-    old.close()
-    await countOn(bus, 'v2')
+  it('holds events for a projection that is down while another runs', async () => {
+    const { open } = siteOn(server())
+    const bus = await open()
+    ;(await countOn(bus, 'down')).close()
+    await countOn(bus, 'running')
     await importEvents(bus, IMPORTED)
-    await bus.close()
-    expect(await site.countStored()).toBe(RING_ENTRIES)
+    expect((await countOn(await open(), 'down')).value).toBe(IMPORTED)
+  })
+
+  it.each([
+    { when: 'during the import', lost: ['v1'] },
+    { when: 'after the import', lost: [] },
+  ])('at a third of maxmemory, gives up $lost if another projection runs $when', async ({ lost }) => {
+    const own = await RedisServer.start()
+    const { names, onDiagnostic } = lostHolds()
+    const bus = await siteOn(own).open({ onDiagnostic })
+    ;(await countOn(bus, 'v1')).close()
+    if (lost.length > 0) await countOn(bus, 'v2')
+    for (let part = 0; part < 3; part++) {
+      await importEvents(bus, IMPORTED / 3, 'x'.repeat(1000))
+      // Stores the state of v2.
+      await bus.trim(0)
+    }
+    if (lost.length === 0) await countOn(bus, 'v2')
+    await bus.trim(0)
+    await fillTo(own, 0.35)
+    await importEvents(bus, 200)
+    await bus.catchUp?.()
+    expect(names).toEqual(lost)
   })
 })

@@ -5,7 +5,7 @@ import { SlowHandler } from '../support/router/router.ts'
 import { type BusOptions, TestFile } from '../support/sqlite/bus.ts'
 import { SQLITE_LIBRARY, TestDatabase } from '../support/sqlite/database.ts'
 import { until } from '../support/until.ts'
-import { holds, IMPORTED, RING_ENTRIES } from './holds.ts'
+import { countOn, holds, IMPORTED, RING_ENTRIES } from './holds.ts'
 import { storedHandlers } from './stored-handlers.ts'
 import { importEvents, lostHolds, record, work } from './stored-site.ts'
 import { publish } from './world.ts'
@@ -41,6 +41,18 @@ describe(`with ${SQLITE_LIBRARY}`, () => {
     await importEvents(bus, 4000)
     expect(await countStored()).toBeLessThanOrEqual(RING_ENTRIES + 1000)
     expect(names).toEqual(['handler:mails'])
+  })
+
+  it('deletes nothing when a projection that is up to date closes', async () => {
+    const file = TestFile.forTest()
+    const bus = file.open()
+    await countOn(bus)
+    await importEvents(bus, 8600)
+    bus.close()
+    const reader = file.open({ ringSize: 100 })
+    await countOn(reader)
+    reader.close()
+    expect(file.open().earliestAvailableId).toBe(601)
   })
 
   it('resumes a handler after a crash at once, with its next attempt and any pattern', async () => {

@@ -2,8 +2,8 @@
 --
 -- A hold is a consumer <ID of the state's last event>:<name> of the group `holds`, since a publisher may have no access to the states. The
 -- last delivered ID of that group is at most the lowest of those IDs, which spares most appends the list. The idle time of the consumer
--- since:<ID> is how long the stream has held the events after that ID. The consumer added:<ID>:<name> is the last projection that was added to
--- the stream, and its last ID at that time.
+-- since:<ID> is how long the stream has held the events after that ID. A hold begins with stale: if another projection was far ahead when it left the
+-- ring, as after a rename.
 --
 -- A name that exceeds a bound is a consumer of the group `lost` for a minute, in which buses report it.
 
@@ -25,26 +25,43 @@ local function hold_of(id, name) return string.format('%.0f:', id) .. name end
 local function lowest_hold(groups) return tonumber(string.sub(group_named(groups, 'holds')[8], 3)) end
 
 -- Many streams can each be within their bounds, and fill the server together. Removing a projection abandons its name in every room, and
--- nothing shrinks a closed one, so projections get less. Without maxmemory, the limit of a container is unknown.
-local function has_memory_for(name)
+-- nothing shrinks a closed one, so the likelier a name is abandoned, the less it gets. Without maxmemory, the limit of a container is unknown.
+local function has_memory_for(hold)
   local can_check, may_ask = pcall(redis.acl_check_cmd, 'INFO')
   local info = can_check and may_ask and redis.pcall('INFO', 'memory')
   local function bytes(field) return type(info) == 'string' and tonumber(string.match(info, '\n' .. field .. ':([1-9]%d*)')) end
   local used, limit = bytes('used_memory') or 0, bytes('maxmemory')
-  if is_handler(name) then return used < 0.75 * (limit or bytes('total_system_memory') or math.huge) end
-  return used < (limit and 0.5 * limit or max_held_bytes)
+  if is_handler(hold.name) then return used < 0.75 * (limit or bytes('total_system_memory') or math.huge) end
+  return used < (hold.is_stale and 0.25 or 0.5) * (limit or 2 * max_held_bytes)
 end
 
--- Returns the holds from the lowest ID on, and the other two consumers, if the group has them.
+-- Returns the holds from the lowest ID on, and the consumer since:<ID>, if the group has one.
 local function list_holds()
-  local holds, since, added = {}
+  local holds, since = {}, nil
   for _, consumer in ipairs(redis.call('XINFO', 'CONSUMERS', KEYS[1], 'holds')) do
     local kind, id, name = string.match(consumer[2], '^(%a*):?(%d+):?(.*)$')
-    local parsed = { consumer = consumer[2], id = tonumber(id), name = name, idle_ms = consumer[6] }
-    if kind == 'since' then since = parsed elseif kind == 'added' then added = parsed else holds[#holds + 1] = parsed end
+    local parsed = { consumer = consumer[2], id = tonumber(id), name = name, is_stale = kind == 'stale', idle_ms = consumer[6] }
+    if kind == 'since' then since = parsed else holds[#holds + 1] = parsed end
   end
   table.sort(holds, function(a, b) return a.id < b.id end)
-  return holds, since, added
+  return holds, since
+end
+
+-- Marks the projections that have left the ring with the last `count` events, far behind another. One that only catches up later than
+-- another is not marked, since both had left the ring before.
+local function mark_stale(holds, ring_after, count)
+  local leading_id = 0
+  for _, hold in ipairs(holds) do
+    if not is_handler(hold.name) then leading_id = hold.id end
+  end
+  for _, hold in ipairs(holds) do
+    local is_leaving = hold.id < ring_after and hold.id >= ring_after - count
+    if is_leaving and not hold.is_stale and not is_handler(hold.name) and leading_id - hold.id > 2 * spare_entries then
+      redis.call('XGROUP', 'DELCONSUMER', KEYS[1], 'holds', hold.consumer)
+      hold.consumer, hold.is_stale = 'stale:' .. hold.consumer, true
+      redis.call('XGROUP', 'CREATECONSUMER', KEYS[1], 'holds', hold.consumer)
+    end
+  end
 end
 
 -- Trims a stream to `entries`, but keeps the events that a state within the bounds lacks. `count` events were just appended, and `total` is as
@@ -53,22 +70,12 @@ local function trim_to_holds(groups, last_id, entries, count, total)
   local key, ring_after, has_lost = KEYS[1], last_id - entries, false
   local lowest = lowest_hold(groups)
   if lowest < ring_after then
-    local holds, since, added = list_holds()
-    local added_hold
-    for _, hold in ipairs(holds) do
-      if added and hold.name == added.name then added_hold = hold end
-    end
-
-    -- Nobody would release the hold of a renamed projection in a closed room. It shows as a saved state that has not moved since another
-    -- projection was added, and that this one has left far behind when it leaves the ring.
-    local function is_renamed(hold)
-      return added_hold and not is_handler(hold.name) and hold.id > 0 and hold.id <= added.id
-        and hold.id >= ring_after - count and added_hold.id - hold.id > 2 * spare_entries
-    end
+    local holds, since = list_holds()
+    mark_stale(holds, ring_after, count)
 
     local function is_within_bounds(hold, next_entry)
       return last_id - hold.id <= max_held_events and total - (tonumber(next_entry[2][6]) or 0) <= max_held_bytes
-        and not (since and hold.id == since.id and since.idle_ms > max_held_ms) and not is_renamed(hold) and has_memory_for(hold.name)
+        and not (since and hold.id == since.id and since.idle_ms > max_held_ms) and has_memory_for(hold)
     end
 
     lowest = last_id

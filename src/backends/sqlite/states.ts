@@ -5,7 +5,7 @@ import type { EventRing } from '../../core/retention/ring.ts'
 import { createError } from '../../util/errors.ts'
 import { now, sleep } from '../../util/timer.ts'
 import type { EventFile } from './event-file.ts'
-import type { LogMember, OpenLog } from './open-log.ts'
+import type { KeptState, LogMember, OpenLog } from './open-log.ts'
 
 /** SQLite does not announce the end of the user's transaction. */
 const TRANSACTION_POLL_MS = 10
@@ -41,7 +41,7 @@ export class FileStates implements StateFile {
   keepState(name: string, read: () => StateText | undefined): ReturnType<StateFile['keepState']> {
     const file = this.#file
     const log = this.#log
-    const state = { name, read, storedId: undefined }
+    const state: KeptState = { name, read, storedId: undefined }
     const stored = file.keepState(log, state)
     const store = () => {
       try {
@@ -51,9 +51,10 @@ export class FileStates implements StateFile {
       }
     }
     const forget = () => {
+      const wasHeld = (state.storedId ?? 0) + 1 < this.#member.earliestId
       store()
       log.states.delete(state)
-      file.queue.releaseHeld(log)
+      if (wasHeld) file.queue.releaseHeld(log)
     }
     return {
       stored,
