@@ -5,11 +5,12 @@ import type { AddressInfo } from 'node:net'
 import compression from 'compression'
 import express from 'express'
 import session from 'express-session'
-import { describe, expect, onTestFinished, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { disconnectUser, EventBus } from '../../../src/index.ts'
 import { resumable } from '../../../src/integrations/fetch/index.ts'
 import {
   type FetchHandler,
+  nodeRequestOf,
   serveChannels,
   serveSse,
   sseTransport,
@@ -133,5 +134,101 @@ describe('a streamed answer', () => {
     end()
     await response.text()
     expect(await me()).toMatchObject({ user: null })
+  })
+})
+
+describe('any other response of toNodeHandler', () => {
+  const bodyAfter = (step: () => Promise<unknown>): ReadableStream<Uint8Array> =>
+    new ReadableStream({
+      async start(body) {
+        body.enqueue(Buffer.from('first '))
+        await step()
+        body.enqueue(Buffer.from('last'))
+        body.close()
+      },
+    })
+
+  describe.each<[string, (step: () => Promise<unknown>) => Response | Promise<Response>]>([
+    ['a stream', (step) => new Response(bodyAfter(step))],
+    ['a length', (step) => new Response(bodyAfter(step), { headers: { 'content-length': '10' } })],
+    ['no body', (step) => step().then(() => new Response(null, { status: 204 }))],
+  ])('with %s', (_, respond) => {
+    test('does not bring back a deleted session', async () => {
+      const { get, me } = await site(toNodeHandler(() => respond(() => get('destroy'))))
+      await get('login')
+      await get('stream')
+      expect(await me()).toEqual({ user: null })
+    })
+
+    test.each(['stored', 'new'])('saves a %s session before the next request', async (kind) => {
+      const { get, me } = await site(
+        toNodeHandler((request) => {
+          const req = nodeRequestOf<express.Request>(request)
+          dataOf(req).questions = 1
+          return respond(async () => {})
+        }),
+      )
+      if (kind === 'stored') await get('login')
+      await get('stream')
+      expect(await me()).toMatchObject({ questions: 1 })
+    })
+  })
+
+  test('holds back the last byte of a declared length while it looks the session up', async () => {
+    const order: string[] = []
+    const { get } = await site((req, res) => {
+      vi.spyOn(req.sessionStore, 'get').mockImplementationOnce((_, done) => {
+        setImmediate(() => {
+          order.push('found')
+          done(null, req.session)
+        })
+      })
+      const { write } = res
+      res.write = (...args: unknown[]): boolean => {
+        order.push(`${args[0]}`)
+        return Reflect.apply(write, res, args)
+      }
+      return toNodeHandler(() => new Response('all', { headers: { 'content-length': '3' } }))(req, res)
+    })
+    await get('login')
+    await get('stream')
+    expect(order).toEqual(['found', 'all'])
+  })
+})
+
+test("an owner's question renews the session, and a replay does not", async () => {
+  const owner = newUser()
+  const { calls, handler } = scripted()
+  const chat = resumable(handler, { ownerOf: () => owner, nameOf: () => 'chat' })
+  const touch = vi.fn()
+  const { get, send } = await site(
+    (req, _, next) => {
+      req.sessionStore.touch = touch
+      next()
+    },
+    toNodeHandler((request) => (request.method === 'POST' ? chat(request) : chat.replay(request, 'chat'))),
+  )
+  await get('login')
+  const question = await send('stream', 'POST', { 'idempotency-key': 'k' })
+  expect(touch).toHaveBeenCalledOnce()
+  const replay = await send('stream')
+  calls[0]?.end()
+  await Promise.all([question.text(), replay.text()])
+  expect(replay.status).toBe(200)
+  expect(touch).toHaveBeenCalledOnce()
+})
+
+describe('nodeRequestOf', () => {
+  const userOf = (request: Request): string => `${dataOf(nodeRequestOf<express.Request>(request)).user}`
+
+  test.each([{}, { 'idempotency-key': 'k' }])('works in all callbacks of resumable: %j', async (headers) => {
+    const chat = resumable((request) => new Response(userOf(request)), { ownerOf: userOf, nameOf: userOf })
+    const { get, send } = await site(toNodeHandler(chat))
+    await get('login')
+    expect(await (await send('stream', 'POST', headers)).text()).toBe('ann')
+  })
+
+  test.each([new Request('http://app/'), {}, undefined])('throws for %o', (request) => {
+    expect(() => nodeRequestOf(request as Request)).toThrow('needs a request of toNodeHandler')
   })
 })
