@@ -10,8 +10,10 @@ export function serveJob(
   jobId: string,
   req: IncomingMessage,
   res: ServerResponse,
+  user: string | null, // null for a visitor
 ) {
   return serveSse(bus, req, res, {
+    user,
     view: jobId,
     filter: (event) => event.path === jobId, // each event is published with its job's ID as `path`
     async snapshot() {

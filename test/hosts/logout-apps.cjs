@@ -113,7 +113,10 @@ function koa() {
     if (context.path === '/logout') context.session = null
     context.status = 200
   })
-  printed({ app, bus, serveSse: serveUntilLogout })
+  const nodeHandler = require('resumable-bus/node').toNodeHandler((request) =>
+    sseResponse(bus, request, { signal: logout.signal }),
+  )
+  printed({ app, bus, nodeHandler, serveSse: serveUntilLogout })
   app.listen(0, '127.0.0.1')
 }
 

@@ -3,6 +3,7 @@
  * new bus.
  */
 
+import { ORPCError } from '@orpc/server'
 import { createClient } from 'redis'
 import { EventBus } from 'resumable-bus'
 import { createRedisBus } from 'resumable-bus/redis'
@@ -31,6 +32,12 @@ const COMMANDS = {
   async publish({ first, count, padding }) {
     const texts = Array.from({ length: count }, (_, index) => `${first + index} 再開${' '.repeat(padding)}`)
     await Promise.all(texts.map((text) => bus.publish({ type: 'message', data: { text } })))
+  },
+  /** Makes oRPC's procedure throw after its response has begun. */
+  refuse(code) {
+    bus.subscribe = () => {
+      throw new ORPCError(code)
+    }
   },
   end: () => bus.end(),
   close: () => bus.close(),

@@ -256,6 +256,14 @@ describeHost('the subscription recipes', () => {
         await scene.expectCalls('load', 'error')
         await scene.stop()
       })
+
+      test("reports an app's own code that is thrown within the stream", async () => {
+        const scene = await setUp(recipe)
+        await scene.watch()
+        await scene.outage(() => a.call('refuse', 'BANNED'))
+        await scene.expectCalls('load', 'error')
+        await scene.stop()
+      })
     }
 
     test('completes when the bus ends, also for a client that was disconnected then', async () => {

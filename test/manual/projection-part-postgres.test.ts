@@ -27,7 +27,7 @@ describeWithDatabases('a part of a projection', (databases) => {
       'projection-part.ts',
       { 'resumable-bus/node': nodeEntry },
     )
-    const server = await serve((req, res) => serveJob(bus, projection, 'a', req, res))
+    const server = await serve((req, res) => serveJob(bus, projection, 'a', req, res, null))
     for (const path of 'aba') await bus.publish({ type: 'step', path })
     const store = createStore(server.url(), counts)
     onTestFinished(store.close)
