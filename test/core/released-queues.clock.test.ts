@@ -5,6 +5,7 @@ import { EventBus, type EventBusOptions, type Subscription } from '../../src/ind
 import { DONE, EPOCH, range, resync } from '../support/bus/frames.ts'
 import { framesOf, take } from '../support/bus/reading.ts'
 import { flood, LARGE_TEXT, useTinyBudget } from '../support/bus/tiny-budget.ts'
+import { TestFile } from '../support/sqlite/bus.ts'
 
 useTinyBudget()
 
@@ -77,4 +78,29 @@ it('a queue that has only a warning left is not taken with the catch-up behind i
   flood(open())
   expect(subscription.position).toBe(1)
   expect(await framesOf(subscription)).toEqual([WARNING, resync('ring_evicted', 1, 21), DONE])
+})
+
+it.each([
+  { when: 'while it has room', maxQueued: 100 },
+  { when: 'after it has overflowed', maxQueued: 4 },
+  { when: 'by a publish of the filter', maxQueued: 100, floodsAt: 15 },
+])("a filter's verdicts stand if the queue is taken $when", async ({ maxQueued, floodsAt }) => {
+  const bus = TestFile.forTest().open()
+  const asked: number[] = []
+  // Asked again, it would give the opposite answer.
+  const filter = ({ id }: { id: number }): boolean => {
+    const isRepeat = asked.includes(id)
+    asked.push(id)
+    if (id === floodsAt && !isRepeat) flood(open())
+    return (id % 2 === 1) !== isRepeat
+  }
+  const subscription = bus.subscribe({ filter, maxQueued, onEvicted: 'resume', warnings: false })
+  for (const _ of range(1, 20)) {
+    bus.publish({ type: 'large', data: LARGE_TEXT })
+    await Promise.resolve()
+  }
+  flood(open())
+  expect(subscription.queued).toBe(0)
+  expect(await framesOf(subscription)).toEqual(range(1, 20).filter((id) => id % 2 === 1))
+  expect(asked).toEqual(range(1, 20))
 })
