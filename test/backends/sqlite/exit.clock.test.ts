@@ -61,3 +61,24 @@ test('an exit prints the events that it cannot store', () => {
   file.close()
   connection.close()
 })
+
+test("Deno's unload stores pending events, and its listener goes with the last file", () => {
+  const listeners = new Set<() => void>()
+  vi.stubGlobal('Deno', {})
+  vi.stubGlobal(
+    'addEventListener',
+    (type: string, run: () => void) => type === 'unload' && listeners.add(run),
+  )
+  vi.stubGlobal('removeEventListener', (_: string, run: () => void) => listeners.delete(run))
+  onTestFinished(() => void vi.unstubAllGlobals())
+  const file = TestFile.forTest()
+  const connection = new TestDatabase(file.path)
+  const { disk, database } = failing(connection)
+  publishNotes(file.open({ database }), 1, 3)
+  for (const listener of listeners) listener()
+  disk.isFull = true
+  file.close()
+  connection.close()
+  expect(listeners.size).toBe(0)
+  expect(file.open().lastEventId).toBe(3)
+})
