@@ -59,6 +59,31 @@ describe('a busy bus frees the sources of its excerpts', () => {
   })
 })
 
+it.each([
+  [400, 4000],
+  [4, 400_000],
+])('a full heap joins the pieces of %i texts of %i characters', async (count, length) => {
+  const { getHeapStatistics } = v8
+  const spy = vi.spyOn(v8, 'getHeapStatistics')
+  // Garbage collections would make the real growth vary.
+  spy.mockImplementation(() => ({
+    ...getHeapStatistics(),
+    external_memory: 2 ** 40 + spy.mock.calls.length * 2 ** 24,
+  }))
+  onTestFinished(() => spy.mockRestore())
+  const bus = new EventBus()
+  function publishTexts(): EventBus {
+    for (const _ of range(1, count)) {
+      let text = ''
+      while (text.length < length) text += 'x'
+      bus.publish({ type: 'note', data: { text } })
+    }
+    return bus
+  }
+  expect(await retainedBy(publishTexts)).toBeLessThan(8 * MB)
+  expect(bus.stats().ringEvents).toBe(count)
+})
+
 describe('a quiet room', () => {
   /** Jobs that have each published the tail of their output, and then a status. */
   function finishedJobs(count: number, tailLength: number): BusRegistry {

@@ -38,8 +38,8 @@ let seen: Set<object> | undefined
 let objectCount = 0
 let isRefreshing = false
 let nextRefresh = 0
-/** Above 0, the walk detaches the strings up to this length. */
-let detachedLength = 0
+/** Set while the walk is for the side effect of this on each string. */
+let touch: ((text: string) => boolean) | undefined
 
 /** Calls no getter of an instance, which might load a relation or lay out a page. Never throws. */
 export function memoryOf(value: unknown): number {
@@ -56,9 +56,21 @@ export function memoryOf(value: unknown): number {
  * Calls no getter.
  */
 export function detachSlices(value: unknown, maxLength: number = EXCERPT_LENGTH): void {
-  detachedLength = maxLength
+  touchStrings(
+    value,
+    (text) => text.length >= MIN_SLICE_LENGTH && text.length <= maxLength && text in NO_KEYS,
+  )
+}
+
+/** A string that was built with `+=` takes 32 bytes for each piece, until a read of a character joins them in place. Calls no getter. */
+export function joinPieces(value: unknown): void {
+  touchStrings(value, (text) => text.charCodeAt(text.length >> 1) === 0)
+}
+
+function touchStrings(value: unknown, action: typeof touch): void {
+  touch = action
   memoryOf(value)
-  detachedLength = 0
+  touch = undefined
 }
 
 /** Another event refers to this object, whose estimated memory is `bytes`. */
@@ -77,15 +89,11 @@ export function memoryOfKey(key: string): number {
 }
 
 function walk(value: unknown, depth: number): number {
-  // Never true. A bundler would remove a lookup whose result is not used.
-  if (detachedLength && mayBeSlice(value) && value in NO_KEYS) return 0
+  // A bundler or compiler would remove a read whose result is not used.
+  if (touch && typeof value === 'string' && touch(value)) return 0
   return typeof value === 'object' && value && depth < MAX_DEPTH
     ? walkObject(value, depth)
     : memoryOfPrimitive(value)
-}
-
-function mayBeSlice(value: unknown): value is string {
-  return typeof value === 'string' && value.length >= MIN_SLICE_LENGTH && value.length <= detachedLength
 }
 
 function walkObject(value: object, depth: number): number {
@@ -95,8 +103,8 @@ function walkObject(value: object, depth: number): number {
     if (seen.has(value)) return 0
     seen.add(value)
   }
-  if (detachedLength && sharedObjects.has(value)) return 0
-  const known = detachedLength ? undefined : largeObjects.get(value)
+  if (touch && sharedObjects.has(value)) return 0
+  const known = touch ? undefined : largeObjects.get(value)
   if (known) sharedObjects.add(value)
   if (known && !isRefreshing && known.reuses-- > 0 && !isDue(known.expiry)) return known.bytes
   // The weights of its parts are just as old.
@@ -112,11 +120,11 @@ function walkObject(value: object, depth: number): number {
       for (const item of isArray ? Object.values(value) : (value as Set<unknown>)) bytes += walk(item, inner)
     } else if (isInstance && (ArrayBuffer.isView(value) || value instanceof ArrayBuffer)) {
       bytes += CHARACTER_BYTES * value.byteLength
-    } else if (isInstance || isChecked || detachedLength) {
+    } else if (isInstance || isChecked || touch) {
       for (const key of Object.keys(value))
         bytes += memoryOfKey(key) + walk(Object.getOwnPropertyDescriptor(value, key)?.value, inner)
     } else for (const key in value) bytes += memoryOfKey(key) + walk(value[key as never], inner)
-    if (bytes > LARGE_BYTES && !detachedLength) {
+    if (bytes > LARGE_BYTES && !touch) {
       const reuses = Math.max(REUSES, bytes / LARGE_BYTES)
       largeObjects.set(value, { bytes, reuses, expiry: now() + REUSE_MS })
     } else if (known) largeObjects.delete(value)

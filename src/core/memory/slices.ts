@@ -2,6 +2,9 @@
  * A slice of a string keeps its whole source alive, which no estimate can see and no API reveals. Detaching the strings of every event
  * would more than double the time of a publish. So that is done only while the heap grows much faster than the events weigh, when
  * it costs little beside what the app itself allocates.
+ *
+ * The pieces of a string that was built with `+=` are just as invisible. They are joined only if the heap is also full, since events
+ * that each have the text so far share their pieces, and would get a copy each.
  */
 
 import { hasRoom, isBun, usedMemory } from './heap.ts'
@@ -18,6 +21,7 @@ const MAX_GROWTH = 16
 let measuredAt = STEP
 let lastUsed = 0
 let suspectUntil = 2 * STEP
+let joinUntil = 0
 
 /** Whether the newest events may hold slices of large strings. `added` is the weight of all events so far. */
 export function suspectsSlices(added: number): boolean {
@@ -25,9 +29,15 @@ export function suspectsSlices(added: number): boolean {
   if (added - measuredAt >= STEP && !isBun()) {
     const used = usedMemory()
     const growth = (used - lastUsed) / (added - measuredAt)
-    if (growth > MAX_GROWTH || (growth > MAX_GROWTH_WHEN_FULL && !hasRoom())) suspectUntil = added + SUSPICION
+    if (growth > MAX_GROWTH_WHEN_FULL && !hasRoom()) suspectUntil = joinUntil = added + SUSPICION
+    else if (growth > MAX_GROWTH) suspectUntil = added + SUSPICION
     measuredAt = added
     lastUsed = used
   }
   return added < suspectUntil
+}
+
+/** Whether the newest events may be filling the heap with the pieces of their strings. */
+export function suspectsPieces(): boolean {
+  return measuredAt < joinUntil
 }

@@ -9,7 +9,8 @@
 
 import type { BusEvent } from '../api/event.ts'
 import { charge, type Holder } from '../memory/budget.ts'
-import { detachSlices } from '../memory/memory-of.ts'
+import { detachSlices, joinPieces } from '../memory/memory-of.ts'
+import { suspectsPieces } from '../memory/slices.ts'
 import { sizeOf, weightOf } from '../payload/encoding-cache.ts'
 import { EventAges } from './event-ages.ts'
 import { KeyIndex, ShedKeys, type SparedKeys, weightOfKey } from './key-index.ts'
@@ -220,6 +221,7 @@ export class EventRing {
       const slot = this.#nextSlot - age + (age > this.#nextSlot ? this.#ringSize : 0)
       const event = this.#chunks[slot >> this.#shift]?.[slot & this.#mask] as BusEvent
       const weight = weightOf(event)
+      if (suspectsPieces()) joinPieces(event)
       if (weight < MAX_DETACHED) detachSlices(event, maxLength)
       total += weight
     }
