@@ -2,6 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { createProjection, createStore, rowReducer } from '../../../src/extensions/state/index.ts'
 import { type BusEvent, EventBus } from '../../../src/index.ts'
+import { sseResponse } from '../../../src/server/web/index.ts'
 import { open } from '../../backends/log/scripted-log.ts'
 import { eventText, fakeServer, snapshotText } from '../../support/client/server.ts'
 import { pass } from '../../support/clock.ts'
@@ -44,6 +45,23 @@ describe('in a projection', () => {
     expect(first).toEqual({ a: 1, b: 1, c: 1 })
     expect(projection.value).toEqual({ b: 1, c: 2, d: 2, e: 2 })
     expect(given.size).toBe(3)
+  })
+
+  test('pages that share a snapshot do not each cost a copy of the rows', async () => {
+    const given = new Set<object>()
+    const reduce = rowReducer((rows: Rows, event) => {
+      given.add(rows)
+      return byType(rows, event)
+    })
+    const bus = new EventBus()
+    onTestFinished(() => bus.close())
+    const snapshot = createProjection(bus, { initial: { large: 'x'.repeat(100_000) }, reduce })
+    for (let page = 1; page <= 10; page++) {
+      const response = await sseResponse(bus, new Request('http://test/'), { snapshot })
+      for await (const chunk of response.body ?? []) if (Buffer.from(chunk).includes('event: snapshot')) break
+      bus.publish({ type: 'pages', data: page })
+    }
+    expect([snapshot.value.pages, given.size]).toEqual([10, 2])
   })
 
   test('an event that changes no row keeps the value', () => {
@@ -223,6 +241,23 @@ describe('the listeners of a store', () => {
     expect([store.status, seen]).toEqual(['reconnecting', [1, 2]])
     await pass(200)
     expect(seen).toEqual([1, 2])
+  })
+
+  test('are called whenever the snapshot changes, which it does not while they wait', async () => {
+    const { store, seen, send } = await openRows(10_000)
+    await send([1])
+    const shown = store.getSnapshot()
+    await send([2, 3])
+    expect(store.getSnapshot()).toBe(shown)
+    await pass(100)
+    expect([seen, store.getSnapshot().last]).toEqual([[1, 3], 3])
+  })
+
+  test('that wait do not keep the last change from a store that is closed', async () => {
+    const { store, send } = await openRows(10_000)
+    await send([1, 2])
+    store.close()
+    expect(store.getSnapshot().last).toBe(2)
   })
 
   test('are not called for an event that changes no row', async () => {
