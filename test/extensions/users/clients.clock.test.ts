@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test } from 'vitest'
 import { connectBus, connectChannels, connectSse } from '../../../src/client/index.ts'
 import { createStore } from '../../../src/extensions/state/index.ts'
 import { disconnectUser, EventBus } from '../../../src/index.ts'
-import { channelsResponse, sseResponse } from '../../../src/server/web/index.ts'
+import { channelsResponse, sseResponse, sseTransport } from '../../../src/server/web/index.ts'
 import { faultyFetch } from '../../../src/testing/index.ts'
 import { passWithTurns } from '../../support/clock.ts'
 import { buffering, type Handler } from '../../support/http/channels.ts'
@@ -13,6 +13,7 @@ import { newUser } from '../../support/users.ts'
 
 type Fetch = ReturnType<typeof faultyFetch>
 type Login = { user?: string | null }
+type Route = { user: string; cursor?: false }
 
 function site(login: Login, options: { snapshot?: () => { data: unknown } } = {}) {
   fakeClock()
@@ -89,6 +90,46 @@ describe.each([
     }
     expect(tab).toEqual({ notes: ['note 1', 'note 2', 'note 3', 'note 4'] })
     expect(server.requests - before).toBeLessThan(name === 'a poll' ? 15 : 6)
+  })
+
+  test('that keeps its access resumes after a short pause at each of many disconnects', async () => {
+    const user = newUser()
+    const server = site({ user })
+    const tab = read(connect(server.fetch))
+    await passWithTurns(20_000)
+    for (let n = 1; n <= 20; n++) {
+      const before = server.requests
+      void disconnectUser(user)
+      server.bus.publish({ type: 'said', data: `note ${n}` })
+      await passWithTurns(249)
+      // A renewed cookie may still be on its way.
+      expect([server.requests, tab.notes.length]).toEqual([before, n - 1])
+      for (const ms of [251, 250, 250]) await passWithTurns(ms)
+      expect(tab.notes).toHaveLength(n)
+    }
+  })
+})
+
+describe.each([
+  ['a bus', (request: Request, options: Route) => sseResponse(new EventBus(), request, options)],
+  ['a transport', (request: Request, options: Route) => sseTransport(request, options).response],
+])('the client of %s', (_, respond) => {
+  test.each([
+    ['with cursors is handed over', {}, 0],
+    ['without cursors sees a lost connection', { cursor: false }, 1],
+  ] as const)('%s at a disconnect', async (_, options, expected) => {
+    fakeClock()
+    const user = newUser()
+    const count = { requests: 0, retries: 0 }
+    const fetch = faultyFetch((request) => {
+      count.requests++
+      return respond(request, { ...options, user })
+    })
+    read(connectBus('/', { fetch, onRetry: () => void count.retries++ }))
+    await passWithTurns(2000)
+    void disconnectUser(user)
+    await passWithTurns(500)
+    expect(count).toEqual({ requests: 2, retries: expected })
   })
 })
 
