@@ -23,6 +23,8 @@ export interface BudgetShare {
   readonly allowance: Allowance
   /** Says that a poll is taking longer than `SLOW_POLL_MS`, or no longer is. */
   setSlow(isSlow: boolean): void
+  /** Tells the streams that poll, in all tabs, of a `disconnectUser`. The server cannot reach them between two polls. */
+  announceDisconnect(): void
   release(): void
 }
 
@@ -30,19 +32,28 @@ interface Member {
   allowance: Allowance
   slowSince: number | undefined
   readonly onChange: () => void
+  readonly onDisconnect: () => void
 }
 
-export const UNLIMITED: BudgetShare = { allowance: 'stream', setSlow() {}, release() {} }
+export const UNLIMITED: BudgetShare = {
+  allowance: 'stream',
+  setSlow() {},
+  announceDisconnect() {},
+  release() {},
+}
 
 const budgets = /* @__PURE__ */ new Map<string, ConnectionBudget>()
 
-/** `onChange` is called when the allowance changes, but not before this returns. Outside browsers there is no limit. */
-export function joinBudget(url: string, onChange: () => void): BudgetShare {
+/**
+ * `onChange` is called when the allowance changes, but not before this returns, and `onDisconnect` for `announceDisconnect`.
+ * Outside browsers there is no limit.
+ */
+export function joinBudget(url: string, onChange: () => void, onDisconnect: () => void): BudgetShare {
   const origin = isBrowser() ? originOf(url) : undefined
   if (origin === undefined || isMultiplexed(origin)) return UNLIMITED
   const budget = budgets.get(origin) ?? new ConnectionBudget(origin)
   budgets.set(origin, budget)
-  return budget.join(onChange)
+  return budget.join(onChange, onDisconnect)
 }
 
 function originOf(url: string): string | undefined {
@@ -72,8 +83,8 @@ class ConnectionBudget {
     ]
   }
 
-  join(onChange: () => void): BudgetShare {
-    const member: Member = { allowance: 'none', slowSince: undefined, onChange }
+  join(onChange: () => void, onDisconnect: () => void): BudgetShare {
+    const member: Member = { allowance: 'none', slowSince: undefined, onChange, onDisconnect }
     this.#members.add(member)
     this.#allocate(member)
     return {
@@ -86,12 +97,20 @@ class ConnectionBudget {
         member.slowSince = isSlow ? Date.now() + Math.random() : undefined
         this.#allocate()
       },
+      announceDisconnect: () => {
+        this.#peers?.announceDisconnect()
+        this.#onDisconnect()
+      },
       release: () => {
         if (!this.#members.delete(member)) return
         if (this.#members.size > 0) this.#allocate()
         else this.#close()
       },
     }
+  }
+
+  #onDisconnect(): void {
+    for (const member of this.#members) if (member.allowance !== 'stream') member.onDisconnect()
   }
 
   #onPageChange(change: PageChange): void {
@@ -107,7 +126,11 @@ class ConnectionBudget {
   }
 
   #resume(): void {
-    this.#peers ??= new TabPeers(this.#origin, () => this.#allocate())
+    this.#peers ??= new TabPeers(
+      this.#origin,
+      () => this.#allocate(),
+      () => this.#onDisconnect(),
+    )
   }
 
   #allocate(newcomer?: Member): void {

@@ -1,11 +1,12 @@
 /*
  * Tells the other tabs how many connections to an origin this one wants, and tracks what they want. Only these numbers cross
- * tabs. A `BroadcastChannel` carries them, since pages on plain HTTP have no Web Locks.
+ * tabs, and the news of a `disconnectUser`. A `BroadcastChannel` carries them, since pages on plain HTTP have no Web Locks.
  *
  * A tab that crashes says no goodbye. So a tab that is short of connections repeats its claim, and forgets those that do not
  * reply. Replies need no timer, which browsers throttle in the background.
  */
 
+import { DISCONNECT_NOTICE } from '../../protocol/stream-params.ts'
 import { after, now } from '../../util/timer.ts'
 
 export interface Claim {
@@ -29,7 +30,7 @@ export class TabPeers {
   #spokeAt = -Infinity
   #cancelCheck: (() => void) | undefined
 
-  constructor(origin: string, onChange: () => void) {
+  constructor(origin: string, onChange: () => void, onDisconnect: () => void) {
     this.#onChange = onChange
     try {
       this.#channel = new BroadcastChannel(`resumable-bus:connections:1:${origin}`)
@@ -37,7 +38,8 @@ export class TabPeers {
       // Missing, or blocked with other storage. The page then limits only its own connections.
       return
     }
-    this.#channel.onmessage = ({ data }) => this.#onMessage(data)
+    this.#channel.onmessage = ({ data }) =>
+      data === DISCONNECT_NOTICE ? onDisconnect() : this.#onMessage(data)
     // Under a simulated DOM, this is the channel of Node.
     ;(this.#channel as { unref?(): void }).unref?.()
   }
@@ -66,6 +68,10 @@ export class TabPeers {
       this.#cancelCheck?.()
       this.#cancelCheck = undefined
     } else if (!this.#cancelCheck) this.#check()
+  }
+
+  announceDisconnect(): void {
+    this.#channel?.postMessage(DISCONNECT_NOTICE)
   }
 
   /** An open channel would also get a page evicted from the back/forward cache. */
