@@ -14,6 +14,17 @@ const seen = ({ value, lastEventId }: Projection<number[]>) => {
 }
 
 describe('a projection', () => {
+  it('stops at the end of an `await using` block', async () => {
+    const bus = makeBus()
+    const projection = createProjection(bus, ids)
+    {
+      await using _ = projection
+      publishNotes(bus, 1)
+    }
+    publishNotes(bus, 1)
+    expect(seen(projection)).toBe(1)
+  })
+
   it('has each event when `publish` returns, also those from before', async () => {
     const bus = makeBus()
     publishNotes(bus, 3)

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { createStore } from '../../../src/extensions/state/index.ts'
 import { fakeBrowser } from '../../support/client/fake-browser.ts'
-import { controlText, cursorText, eventText, snapshotText } from '../../support/client/server.ts'
+import { controlText, cursorText, eventText, fakeServer, snapshotText } from '../../support/client/server.ts'
 import { openStore, ticks } from '../../support/state/store.ts'
 
 beforeEach(() => {
@@ -251,6 +251,14 @@ describe('a store ends without an error', () => {
     expect(store).toMatchObject({ status: 'closed', error: undefined })
     expect([seen.length, exchanges.length, exchanges[0]?.aborted]).toEqual([1, 1, true])
     expect(vi.getTimerCount()).toBe(0)
+  })
+
+  test('at the end of a `using` block', () => {
+    const store = createStore('http://test/', { ...ticks, fetch: fakeServer().fetch })
+    {
+      using _ = store
+    }
+    expect(store).toMatchObject({ status: 'closed', error: undefined })
   })
 
   test('before it was ready, and tells who waits', async () => {
