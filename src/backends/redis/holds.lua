@@ -32,7 +32,7 @@ local function has_memory_for(hold)
   local function bytes(field) return type(info) == 'string' and tonumber(string.match(info, '\n' .. field .. ':([1-9]%d*)')) end
   local used, limit = bytes('used_memory') or 0, bytes('maxmemory')
   if is_handler(hold.name) then return used < 0.75 * (limit or bytes('total_system_memory') or math.huge) end
-  return used < (hold.is_stale and 0.25 or 0.5) * (limit or 2 * max_held_bytes)
+  return used < (limit and (hold.is_stale and 0.25 or 0.5) * limit or max_held_bytes)
 end
 
 -- Returns the holds from the lowest ID on, and the consumer since:<ID>, if the group has one.

@@ -174,6 +174,21 @@ describe('any other response of toNodeHandler', () => {
     })
   })
 
+  test('is saved without another lookup once its head is out, if its body is ready', async () => {
+    const order: string[] = []
+    const { get } = await site((req, res) => {
+      vi.spyOn(req.sessionStore, 'get').mockImplementation((_, done) => {
+        order.push('lookup')
+        setImmediate(() => done(null, req.session))
+      })
+      vi.spyOn(res, 'flushHeaders').mockImplementation(() => void order.push('head'))
+      return toNodeHandler(() => Response.json('ready'))(req, res)
+    })
+    await get('login')
+    await get('stream')
+    expect(order).toEqual(['lookup', 'head'])
+  })
+
   test('holds back the last byte of a declared length while it looks the session up', async () => {
     const order: string[] = []
     const { get } = await site((req, res) => {
