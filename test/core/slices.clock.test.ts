@@ -59,10 +59,7 @@ describe('a busy bus frees the sources of its excerpts', () => {
   })
 })
 
-it.each([
-  [400, 4000],
-  [4, 400_000],
-])('a full heap joins the pieces of %i texts of %i characters', async (count, length) => {
+function fillHeap(): void {
   const { getHeapStatistics } = v8
   const spy = vi.spyOn(v8, 'getHeapStatistics')
   // Garbage collections would make the real growth vary.
@@ -71,6 +68,27 @@ it.each([
     external_memory: 2 ** 40 + spy.mock.calls.length * 2 ** 24,
   }))
   onTestFinished(() => spy.mockRestore())
+}
+
+it('a full heap does not copy the text so far for each event', async () => {
+  fillHeap()
+  const bus = new EventBus()
+  function publishAnswer(): EventBus {
+    let text = 'x'.repeat(20_000)
+    for (const n of range(1, 1000)) {
+      text += ` word ${n}`
+      bus.publish({ type: 'answer', data: { text } })
+    }
+    return bus
+  }
+  expect(await retainedBy(publishAnswer)).toBeLessThan(4 * MB)
+})
+
+it.each([
+  [400, 4000],
+  [4, 400_000],
+])('a full heap joins the pieces of %i texts of %i characters', async (count, length) => {
+  fillHeap()
   const bus = new EventBus()
   function publishTexts(): EventBus {
     for (const _ of range(1, count)) {

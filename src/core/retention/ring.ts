@@ -218,14 +218,26 @@ export class EventRing {
     this.#detachedId = this.lastId
     let total = 0
     for (let age = 1; age <= Math.min(count, this.size) && total < maxWeight; age++) {
-      const slot = this.#nextSlot - age + (age > this.#nextSlot ? this.#ringSize : 0)
-      const event = this.#chunks[slot >> this.#shift]?.[slot & this.#mask] as BusEvent
+      const event = this.#newest(age)
       const weight = weightOf(event)
-      if (suspectsPieces()) joinPieces(event)
+      if (suspectsPieces() && !this.#extendsEarlier(age, weight)) joinPieces(event)
       if (weight < MAX_DETACHED) detachSlices(event, maxLength)
       total += weight
     }
     return total
+  }
+
+  /** The event in memory with this age, where 1 is the newest. */
+  #newest(age: number): BusEvent {
+    const slot = this.#nextSlot - age + (age > this.#nextSlot ? this.#ringSize : 0)
+    return this.#chunks[slot >> this.#shift]?.[slot & this.#mask] as BusEvent
+  }
+
+  /** Events that grow a little each time carry "the text so far". They share its pieces, and joining would give each a copy. */
+  #extendsEarlier(age: number, weight: number): boolean {
+    if (age + 2 > this.size) return false
+    const [previous, earlier] = [weightOf(this.#newest(age + 1)), weightOf(this.#newest(age + 2))]
+    return earlier < previous && previous < weight && weight - earlier < weight / 8
   }
 
   /** Like `dropOldest`, but the event's key lasts as long as the event would have. */

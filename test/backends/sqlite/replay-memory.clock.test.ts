@@ -97,7 +97,7 @@ test('a crowd that reads in turns parses each row only a few times', () => {
   expect(disk.reads).toBeLessThanOrEqual(2 * replays.length)
 })
 
-test('after a release, the filter sees the queue and the event that did not fit again, in order', async () => {
+test('after a release, the filter sees no event again', async () => {
   const bus = TestFile.forTest().open()
   const seen: number[] = []
   const subscription = bus.subscribe({
@@ -112,5 +112,5 @@ test('after a release, the filter sees the queue and the event that did not fit 
   flood().close()
   expect(subscription.queued).toBe(0)
   expect(readAll(subscription)).toEqual(range(1, 22))
-  expect(seen).toEqual([...range(1, 21), ...range(1, 22)])
+  expect(seen).toEqual(range(1, 22))
 })

@@ -161,3 +161,13 @@ test.each([
     { status: 401 },
   ])
 })
+
+test('a client with maxRetries: 0 sends no second request after a disconnect', async () => {
+  const user = newUser()
+  const server = site({ user })
+  read(connectBus('/', { fetch: server.fetch, maxRetries: 0 }))
+  await passWithTurns(1000)
+  void disconnectUser(user)
+  await passWithTurns(2000)
+  expect(server.requests).toBe(1)
+})

@@ -59,9 +59,9 @@ function site({ isPage = true, cursor }: { isPage?: boolean; cursor?: false } = 
   const connection = connectChannels('http://page/channels', { fetch })
   onTestFinished(connection.close)
 
-  function open(source: string | Channel): StateStore<string> {
+  function open(source: string | Channel, lastEventId?: string): StateStore<string> {
     const options = typeof source === 'string' ? { fetch } : {}
-    const store = createStore(source, { ...options, initial: '', reduce: (state) => state })
+    const store = createStore(source, { ...options, lastEventId, initial: '', reduce: (state) => state })
     onTestFinished(store.close)
     return store
   }
@@ -153,4 +153,13 @@ test('a 401 that one store of a connection handles is no uncaught error', async 
   change({ status: 401 })
   await passSeconds(2)
   expect([stores.map(({ status }) => status), reportError.mock.calls]).toEqual([Array(3).fill('closed'), []])
+})
+
+test('a store that the server has rendered does not go back to that older state at a logout', async () => {
+  const { open, change } = site()
+  const store = open('http://page/', 'earlier:1')
+  await passSeconds(1)
+  change({ status: 401 })
+  await passSeconds(2)
+  expect([store.status, store.getSnapshot()]).toEqual(['closed', 'secret'])
 })
