@@ -209,6 +209,29 @@ describe('any other response of toNodeHandler', () => {
     await get('stream')
     expect(order).toEqual(['found', 'all'])
   })
+
+  test('saves without another lookup if a body closes some time after its last byte', async () => {
+    const steps = new EventTarget()
+    const lookups = vi.fn()
+    const { get } = await site((req, res) => {
+      res.on('finish', () => steps.dispatchEvent(new Event('saved')))
+      const body = new ReadableStream({
+        async start(body) {
+          body.enqueue(Buffer.from('all'))
+          await once(steps, 'close')
+          await new Promise(setImmediate)
+          vi.spyOn(req.sessionStore, 'get').mockImplementationOnce((_, done) => done(lookups(), req.session))
+          body.close()
+        },
+      })
+      return toNodeHandler(() => new Response(body, { headers: { 'content-length': '3' } }))(req, res)
+    })
+    await get('login')
+    await get('stream')
+    steps.dispatchEvent(new Event('close'))
+    await once(steps, 'saved')
+    expect(lookups).not.toHaveBeenCalled()
+  })
 })
 
 test("an owner's question renews the session, and a replay does not", async () => {
