@@ -55,8 +55,8 @@ export const HOSTS: readonly Host[] = [
       import { bodyParser } from '@koa/bodyparser'
       import Koa from 'koa'
       const app = new Koa().use(bodyParser()).use((ctx) => { ${route('Koa')} })
-      // By default, Koa prints every connection that is reset.
-      app.on('error', (error) => error.code === 'ECONNRESET' || console.error(error)).listen(port, hostname)`,
+      // By default, Koa prints every connection that is reset, whether a read or a write finds that out.
+      app.on('error', (error) => ['ECONNRESET', 'EPIPE'].includes(error.code) || console.error(error)).listen(port, hostname)`,
   },
   {
     name: 'Hono',
