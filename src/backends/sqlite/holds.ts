@@ -12,6 +12,11 @@ export function isCheckDue(earlierId: number, id: number): boolean {
   return Math.floor(id / CHECK_STEP) !== Math.floor(earlierId / CHECK_STEP)
 }
 
+/** The oldest event that a stored state can still read, in the ring or held. */
+export function firstReadableId({ firstId, expiredId }: OpenLog): number {
+  return Math.max(firstId, expiredId + 1)
+}
+
 /** The bytes that a state may lack. 0 if the log holds nothing. As for the ring, the bus with the highest limits decides. */
 function heldBytesLimit({ members }: OpenLog): number {
   return Math.max(0, ...Array.from(members, ({ maxHeldBytes }) => maxHeldBytes))

@@ -5,6 +5,7 @@ import type { EventRing } from '../../core/retention/ring.ts'
 import { createError } from '../../util/errors.ts'
 import { now, sleep } from '../../util/timer.ts'
 import type { EventFile } from './event-file.ts'
+import { firstReadableId } from './holds.ts'
 import type { KeptState, LogMember, OpenLog } from './open-log.ts'
 
 /** SQLite does not announce the end of the user's transaction. */
@@ -31,7 +32,7 @@ export class FileStates implements StateFile {
   }
 
   get firstHeldId(): number {
-    return Math.max(this.#log.firstId, this.#log.expiredId + 1)
+    return firstReadableId(this.#log)
   }
 
   inheritedFrom(epoch: string): number {
