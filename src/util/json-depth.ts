@@ -26,7 +26,7 @@ export function isTooDeep(json: string, limit: number = MAX_JSON_DEPTH): boolean
 }
 
 /** Stops once there are more than `limit`. A search takes a tenth of the time of the walk that it may spare. */
-function countOf(char: string, text: string, limit: number): number {
+export function countOf(char: string, text: string, limit: number = Infinity): number {
   let count = 0
   for (let at = text.indexOf(char); at >= 0 && count <= limit; at = text.indexOf(char, at + 1)) count++
   return count

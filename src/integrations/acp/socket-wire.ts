@@ -17,6 +17,9 @@
  *
  * `received` counts the client's messages after `initialize`, excluding resume requests. A peer without this extension ignores
  * `_meta`, and the socket carries plain ACP.
+ *
+ * A standard WebSocket hides the status of a refused handshake. So a client that offers `REFUSALS_PROTOCOL` gets a socket even if
+ * `authorize` refuses it, which the bridge closes at once with a code of `REFUSAL_CODES`.
  */
 
 import { type Message, OWN_METHODS } from './messages.ts'
@@ -29,6 +32,12 @@ export const HEARTBEAT_METHOD = `${OWN_METHODS}heartbeat`
 
 /** The bridge's last message on a connection. */
 export const LAST_METHOD = `${OWN_METHODS}stream_error`
+
+/** The subprotocol of a client that wants to know why it is refused. The messages are the same as without it. */
+export const REFUSALS_PROTOCOL = 'resumable-bus.acp'
+
+/** Close codes, which are 4000 plus an HTTP status. `failed`: `authorize` threw, at an expired token or because its store is down. */
+export const REFUSAL_CODES = { unauthorized: 4401, forbidden: 4403, failed: 4500 } as const
 
 /** A message from the bridge on a resumable socket. */
 export interface BridgeFrame extends Message {

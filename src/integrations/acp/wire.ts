@@ -11,6 +11,9 @@ export const SESSION_EXPIRED = 'session_expired'
 /** Marks the start of the session history that a client has requested. */
 export const HISTORY = 'history'
 
+/** Follows `HISTORY` in each replay that lacks messages, for a client that declared `echo`. It asks for no further load. */
+export const TRUNCATED = 'truncated'
+
 /** The error message for `initialize` if the agent did not start. A retry may succeed. */
 export const NOT_INITIALIZED = 'Initialize failed'
 
@@ -39,3 +42,8 @@ export const LOGGED_OUT = 'logged_out'
 
 /** Starts the ID of each request that a client sends without its user, as to reopen a session after a reconnect. */
 export const AUTOMATIC_ID = 'resumable-bus '
+
+/** The body of a 413, or the reason of a WebSocket's close. */
+export function exceedsMaxBodyBytes(limit: number): string {
+  return `the message exceeds maxBodyBytes (${limit} bytes)`
+}

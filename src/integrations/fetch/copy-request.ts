@@ -1,4 +1,4 @@
-import type { RequestBody } from './uploads.ts'
+import type { RequestBody } from '../../server/stream/uploads.ts'
 import { RUN_HEADER } from './wire.ts'
 
 /**

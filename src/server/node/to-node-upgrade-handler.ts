@@ -130,7 +130,11 @@ function addHandshakeHeaders(server: object, req: IncomingMessage, headers: Head
   if (observedServers.has(server)) return
   observedServers.add(server)
   ;(server as HeadersEmitter).on?.('headers', (lines, request) => {
-    handshakeHeaders.get(request)?.forEach((value, name) => void lines.push(`${name}: ${value}`))
+    // `ws` selects a subprotocol by itself, and clients refuse a second one.
+    const hasProtocol = lines.some((line) => /^sec-websocket-protocol:/i.test(line))
+    for (const [name, value] of handshakeHeaders.get(request) ?? []) {
+      if (name !== 'sec-websocket-protocol' || !hasProtocol) lines.push(`${name}: ${value}`)
+    }
   })
 }
 

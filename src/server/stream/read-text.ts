@@ -1,20 +1,13 @@
 import { printUnhandled } from '../../util/print-unhandled.ts'
 
-/**
- * Reads the body of a request. Resolves with undefined once it exceeds `maxBytes`. Rejects if it fails, is locked or cannot be decoded.
- * A body that was already read is the server's mistake, which is printed.
- */
+/** Reads the body of a request. Resolves with undefined once it exceeds `maxBytes`. Rejects if it fails or is locked. */
 export async function readText(
   request: Pick<Request, 'body' | 'bodyUsed'> | undefined,
   maxBytes: number,
-  decoder = new TextDecoder(),
 ): Promise<string | undefined> {
   if (!request?.body) return ''
-  if (request.bodyUsed || request.body.locked) {
-    printUnhandled(
-      'a request was refused because its body had already been read. Mount the route before the middleware that reads it, or read a clone of the request',
-    )
-  }
+  printIfRead(request)
+  const decoder = new TextDecoder()
   const reader = request.body.getReader()
   let text = ''
   try {
@@ -28,4 +21,12 @@ export async function readText(
   } finally {
     reader.cancel().catch(() => {})
   }
+}
+
+/** A body that was already read is the server's mistake. */
+export function printIfRead({ body, bodyUsed }: Pick<Request, 'body' | 'bodyUsed'>): void {
+  if (!bodyUsed && !body?.locked) return
+  printUnhandled(
+    'a request was refused because its body had already been read. Mount the route before the middleware that reads it, or read a clone of the request',
+  )
 }

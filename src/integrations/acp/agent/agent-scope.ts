@@ -2,6 +2,7 @@ import type { ProtocolVersion } from '../versions.ts'
 import type { ClientConnection } from './client-connection.ts'
 import type { Outcomes } from './outcomes.ts'
 import type { AgentPeer } from './peer.ts'
+import type { PendingMessages } from './pending-messages.ts'
 import type { AgentSettings } from './settings.ts'
 import type { TranscriptBudget } from './transcript.ts'
 
@@ -10,6 +11,8 @@ export interface AgentScope {
   readonly settings: AgentSettings
   readonly budget: TranscriptBudget
   readonly outcomes: Outcomes
+  /** Its clients' messages that it has not read, and their requests that have no response. */
+  readonly pending: PendingMessages
   /** The current process. */
   readonly peer: AgentPeer
   readonly clients: ReadonlySet<ClientConnection>

@@ -2,6 +2,7 @@ import type { ErrorCode } from '../../../util/error-code.ts'
 import { errorResponse, type Message } from '../messages.ts'
 import { AUTOMATIC_ID } from '../wire.ts'
 import type { ClientConnection } from './client-connection.ts'
+import type { PendingMessages } from './pending-messages.ts'
 
 export const AGENT_GONE = 'the agent is no longer running'
 export const SESSION_IN_USE =
@@ -25,12 +26,19 @@ export class ClientRequest {
   /** The client has opened the session again since, so its view no longer shows this prompt. */
   predatesView = false
   readonly #sessionId: string | undefined
+  readonly #pending: PendingMessages
 
   /** `sessionId` names the stream that the client expects the response on. */
-  constructor(client: ClientConnection, message: Message, sessionId: string | undefined) {
+  constructor(
+    client: ClientConnection,
+    message: Message,
+    sessionId: string | undefined,
+    pending: PendingMessages,
+  ) {
     this.client = client
     this.message = message
     this.#sessionId = sessionId
+    this.#pending = pending
   }
 
   get isPrompt(): boolean {
@@ -47,6 +55,7 @@ export class ClientRequest {
 
   /** Sends a response under this request's ID. False if the client does not get it. */
   respond(response: Message): boolean {
+    this.#pending.delete(this.message)
     const sessionId = this.precedesSessionStream ? undefined : this.#sessionId
     return this.client.respond({ ...response, id: this.message.id }, sessionId)
   }

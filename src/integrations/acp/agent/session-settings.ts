@@ -6,6 +6,10 @@ import type { ProtocolVersion } from '../versions.ts'
 export class SessionSettings {
   readonly #values = new Map<string, string>()
 
+  get cwd(): unknown {
+    return JSON.parse(this.#values.get('cwd') ?? 'null')
+  }
+
   apply(params: unknown, version: ProtocolVersion): void {
     for (const [name, json] of settingsIn(params, version)) this.#values.set(name, json)
   }

@@ -92,6 +92,13 @@ export class Sessions implements SessionHost {
     return session
   }
 
+  /** The folder of a session that is live in one of the owner's agents. */
+  folderOf(sessionId: string): string | undefined {
+    const sessions = [this, ...this.#ownersSiblings].map((each) => each.get(sessionId))
+    const cwd = sessions.find((session) => session?.isLive)?.cwd
+    return typeof cwd === 'string' ? cwd : undefined
+  }
+
   /** Whether the bridge has the session, or the agent can open stored ones. */
   canReopen(sessionId: string): boolean {
     return this.get(sessionId)?.isLive || this.#agentStoresSessions
@@ -164,9 +171,10 @@ export class Sessions implements SessionHost {
   /** The client's connection has ended. Its queued prompts still run if its owner can return to them. */
   leaveAll(client: ClientConnection): void {
     for (const session of this.all) {
-      session.dequeue(
+      const dropped = session.dequeue(
         (request) => request.client === client && !(request.isPrompt && this.agent.outlivesClients),
       )
+      for (const { message } of dropped) this.agent.pending.delete(message)
       if (session.participants.has(client)) this.leave(client, session.id)
     }
   }

@@ -2,7 +2,7 @@
 
 import { callSafely } from '../../../util/call-safely.ts'
 import type { AcpClientStream } from '../client/client.ts'
-import { isSessionGone } from '../client/open-errors.ts'
+import { hasInvalidParams, isSessionGone } from '../client/open-errors.ts'
 import type { ClientSettings } from '../client/options.ts'
 import { type Fields, fieldsOf, RPC_METHOD_NOT_FOUND } from '../messages.ts'
 import { withTerms } from '../terms.ts'
@@ -39,19 +39,18 @@ export class SessionLoader {
     return response
   }
 
-  /** Asks for the whole history. Resolves with undefined if the session is gone. */
-  async load(sessionId: string): Promise<Fields | undefined> {
+  /** Asks for the whole history. Resolves with the agent's response, or with why there will be none. */
+  async load(sessionId: string): Promise<Fields | 'gone' | 'unlisted'> {
     const { rpc, stream, cwd, version } = this.#options
     const { method, params: replay } = (await version).historyRequest
     let listError: unknown
-    // A live session can be joined without the list.
     const folder = await this.#folderOf(sessionId).catch((error): undefined => {
       listError = error
     })
     const params = { ...(await this.#paramsFor(folder ?? cwd)), ...replay, sessionId }
     const wasOpen = stream.sessions.includes(sessionId)
     try {
-      // Agents list no session that has no message. Only the bridge may respond then, since the folder is a guess.
+      // An older bridge does not list its live sessions. Only the bridge may respond, since the folder is a guess.
       if (!folder) return (await rpc.request(method, withTerms(params, { liveOnly: true }))) ?? {}
       const response = await rpc.request(method, params).catch((error) => {
         if (method !== 'session/load' || !isUnknownMethod(error)) throw error
@@ -63,27 +62,41 @@ export class SessionLoader {
       // The stream knows whether the agent stores sessions, but tracks only those that it has opened.
       const isGone =
         folder && wasOpen ? !stream.sessions.includes(sessionId) : isSessionGone(error, method, false)
-      if (isGone && !listError) return undefined
+      if (isGone && !listError) return folder ? 'gone' : 'unlisted'
       throw listError ?? error
     }
   }
 
-  /** Without a `cwd`, Qwen lists only the sessions of the folder in which it was started. */
-  async *list(): AsyncIterable<ListedSession> {
-    const { rpc, cwd, version } = this.#options
+  /** Some agents list only the folder in which they were started, unless the request names one. Others require a folder. */
+  async *list(find?: string): AsyncIterable<ListedSession> {
+    const { cwd, version } = this.#options
     await version
     const seen = new Set<string>()
-    for (const filter of [{}, { cwd }]) {
-      let cursor: unknown
-      do {
-        const page = await rpc.request('session/list', cursor ? { ...filter, cursor } : filter)
-        for (const session of (page.sessions ?? []) as ListedSession[]) {
-          if (!seen.has(session.sessionId)) yield session
-          seen.add(session.sessionId)
-        }
-        cursor = page.nextCursor
-      } while (cursor)
+    let failure: unknown
+    try {
+      yield* this.#pages(find === undefined ? {} : withTerms({}, { find }), seen)
+    } catch (error) {
+      if (isUnknownMethod(error)) throw error
+      if (seen.size > 0 || !hasInvalidParams(error)) failure = error
     }
+    yield* this.#pages({ cwd }, seen)
+    if (failure) throw failure
+  }
+
+  /** Yields the sessions that are not in `seen`, and adds them to it. */
+  async *#pages(params: Fields, seen: Set<string>): AsyncIterable<ListedSession> {
+    // An agent may ignore the cursor, and send the same page forever.
+    const cursors = new Set<unknown>()
+    let cursor: unknown
+    do {
+      cursors.add(cursor)
+      const page = await this.#options.rpc.request('session/list', cursor ? { ...params, cursor } : params)
+      for (const session of (page.sessions ?? []) as ListedSession[]) {
+        if (!seen.has(session.sessionId)) yield session
+        seen.add(session.sessionId)
+      }
+      cursor = page.nextCursor
+    } while (cursor && !cursors.has(cursor))
   }
 
   async #paramsFor(cwd: string): Promise<Fields> {
@@ -98,7 +111,8 @@ export class SessionLoader {
     callSafely(() => (this.#folder ??= storage?.getItem(keyOf(sessionId)) ?? undefined), 'state.getItem')
     if (this.#folder) return this.#folder
     try {
-      for await (const session of this.list()) if (session.sessionId === sessionId) return session.cwd
+      for await (const session of this.list(sessionId))
+        if (session.sessionId === sessionId) return session.cwd
       return undefined
     } catch (error) {
       if (isUnknownMethod(error)) return cwd

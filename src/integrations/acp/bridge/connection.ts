@@ -20,6 +20,7 @@ import type { ClientConnection } from '../agent/client-connection.ts'
 import type { AcpDiagnostic, ConnectionEnd } from '../diagnostics.ts'
 import { isRequest, isResponse, keyOf, type Message, sessionInResult } from '../messages.ts'
 import { type MethodRule, ruleOf } from '../protocol.ts'
+import type { RecentIds } from '../recent-ids.ts'
 import { streamError, undeliverable } from './errors.ts'
 import type { BridgeSettings } from './options.ts'
 import type { SessionSlots } from './session-slots.ts'
@@ -33,6 +34,8 @@ export interface BridgeContext {
   readonly settings: BridgeSettings
   /** Enforces `maxTotalReplyBytes` across all streams. */
   readonly registry: SessionRegistry
+  /** The hosts and origins that `authorize` has refused without credentials. Asking again could count as a failed login. */
+  readonly originsWithLogin: RecentIds
   report(diagnostic: AcpDiagnostic): void
 }
 
@@ -235,7 +238,10 @@ export abstract class Connection implements ClientConnection {
   protected admit(message: Message, sessionId: string | undefined): Rejection | undefined {
     const { maxPendingRequests } = this.context.settings.limits
     if (this.#hasEnded) return 'agent_gone'
-    if (this.#agent.backlog >= maxPendingRequests) return 'backlog_full'
+    const { backlog, pending } = this.#agent
+    if (backlog >= maxPendingRequests) return 'backlog_full'
+    // A response or notification can wait until the agent has read the others. A turn may need it, so it never waits for a turn.
+    if (backlog > 0 && !isRequest(message) && !pending.hasRoomFor(message)) return 'backlog_full'
     // The agent chose the ID of a response.
     if (isResponse(message)) return undefined
     if (this.isTooLong(sessionId) || this.isTooLong(message.id)) return 'id_too_long'

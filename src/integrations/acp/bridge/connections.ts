@@ -1,9 +1,13 @@
+import { memoryLimit } from '../../../core/memory/heap.ts'
 import { SessionRegistry } from '../../../server/session/index.ts'
 import { withSetback } from '../../../server/stream/body-marks.ts'
+import { Uploads } from '../../../server/stream/uploads.ts'
 import { secureRandomHex } from '../../../util/random.ts'
 import { Agents } from '../agent/agents.ts'
+import { PendingMessages, pendingLimitText } from '../agent/pending-messages.ts'
 import type { AcpDiagnostic } from '../diagnostics.ts'
 import type { Message } from '../messages.ts'
+import { RecentIds } from '../recent-ids.ts'
 import { termsIn } from '../terms.ts'
 import { BRIDGE_CLOSED, NEEDS_REQUEST, TOO_MANY_AGENTS } from '../wire.ts'
 import type { Caller } from './authorize.ts'
@@ -19,6 +23,8 @@ const TOO_MANY_CONNECTIONS = 'Too many connections'
 export class Connections implements BridgeContext {
   readonly settings: BridgeSettings
   readonly registry: SessionRegistry
+  readonly originsWithLogin: RecentIds = new RecentIds()
+  readonly uploads: Uploads
   readonly #connections = new Map<string, Connection>()
   readonly #agents: Agents
   readonly #closing = new AbortController()
@@ -29,6 +35,7 @@ export class Connections implements BridgeContext {
       maxReplyBytes: settings.limits.maxTotalReplyBytes,
       closeLargest: true,
     })
+    this.uploads = new Uploads(settings.limits.maxBodyBytes, () => memoryLimit() / 2)
     this.#agents = new Agents({ settings, report: (diagnostic) => this.report(diagnostic) })
   }
 
@@ -76,6 +83,7 @@ export class Connections implements BridgeContext {
     { request, owner }: Caller,
     initialize: Message,
   ): Opened | string {
+    if (!new PendingMessages().hasRoomFor(initialize)) return pendingLimitText()
     const isReconnect = termsIn(initialize.params)?.reconnect === true
     const context = { connectionId: id, request, owner }
     if (!this.#hasRoomFor(owner, isReconnect)) {

@@ -1,10 +1,14 @@
 /* Reads the bodies of HTTP requests, and creates responses. */
 
 import { addVary, CACHE_CONTROL } from '../../../server/stream/cache-headers.ts'
-import { readText } from '../../../server/stream/read-text.ts'
+import { printIfRead } from '../../../server/stream/read-text.ts'
+import type { Uploads } from '../../../server/stream/uploads.ts'
 import { isTooDeep } from '../../../util/json-depth.ts'
+import { weigh } from '../agent/pending-messages.ts'
 import { tooDeepResponse } from '../depth-limit.ts'
-import { CONNECTION_HEADER, JSON_TYPE, SESSION_HEADER } from '../wire.ts'
+import { isMessage, type Message } from '../messages.ts'
+import { CONNECTION_HEADER, exceedsMaxBodyBytes, JSON_TYPE, SESSION_HEADER } from '../wire.ts'
+import { batchError } from './errors.ts'
 
 /** All clients of a bridge use one URL, so only these tell their responses apart. */
 const SELECTING_HEADERS = ['Accept', 'Last-Event-ID', CONNECTION_HEADER, SESSION_HEADER]
@@ -38,18 +42,31 @@ export function unknownConnection(): Response {
 }
 
 /**
- * Returns the JSON value of a request body, or an error response: 413 above `maxBytes`, which is checked before anything is
- * parsed, and 400 for any other failure, including a truncated body.
+ * Returns the message in a request's body, or an error response: 413 above `maxBytes`, 503 if uploads take too much memory, and 400 for
+ * any other failure, including a truncated body.
  */
-export async function readJson(request: Request, maxBytes: number): Promise<{ value: unknown } | Response> {
-  const tooLarge = () => textResponse(413, 'Content Too Large')
-  if (Number(request.headers.get('content-length')) > maxBytes) return tooLarge()
-  try {
-    // JSON must be valid UTF-8 (RFC 8259, § 8.1). This also rejects if `authorize` has read the body.
-    const text = await readText(request, maxBytes, new TextDecoder('utf-8', { fatal: true }))
-    if (text === undefined) return tooLarge()
-    return isTooDeep(text) ? jsonResponse(400, tooDeepResponse(null)) : { value: JSON.parse(text) }
-  } catch {
-    return textResponse(400, 'Invalid JSON')
-  }
+export async function readMessage(
+  request: Request,
+  uploads: Uploads,
+  maxBytes: number,
+): Promise<Message | Response> {
+  printIfRead(request)
+  const result = await uploads
+    .with(request, ({ bytes }) => parseBody(bytes))
+    .catch(() => textResponse(400, 'Invalid JSON'))
+  if (result === 'request_too_large') return textResponse(413, exceedsMaxBodyBytes(maxBytes))
+  if (result === 'unavailable')
+    return textResponse(503, "uploads exceed the limit for the server's heap", { 'retry-after': '1' })
+  return result
+}
+
+/** Throws unless the body is JSON in valid UTF-8 (RFC 8259, § 8.1). */
+function parseBody(bytes: Uint8Array): Message | Response {
+  const text = new TextDecoder('utf-8', { fatal: true }).decode(bytes)
+  if (isTooDeep(text)) return jsonResponse(400, tooDeepResponse(null))
+  const message: unknown = JSON.parse(text)
+  if (Array.isArray(message)) return jsonResponse(400, batchError())
+  if (!isMessage(message)) return textResponse(400, 'Invalid JSON-RPC message')
+  weigh(message, text)
+  return message
 }

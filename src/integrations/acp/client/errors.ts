@@ -42,9 +42,7 @@ const EXPOSE =
 /** Adds a suggested fix to a final HTTP error. Returns any other error unchanged. */
 export function explainHttpError(error: unknown): unknown {
   if (!isHttpError(error)) return error
-  const { status, body } = error
-  // The bridge says in a line of text which option would let the client in.
-  const reason = /^[ -~]{1,200}$/.test(body) && !body.includes('<') ? `: ${body}` : ''
+  const { status } = error
   if (status === 401) {
     return new AcpClientError(
       'unauthorized',
@@ -52,7 +50,8 @@ export function explainHttpError(error: unknown): unknown {
       error,
     )
   }
-  if (status === 403) return new AcpClientError('forbidden', `the server denied access (403)${reason}`, error)
+  if (status === 403)
+    return new AcpClientError('forbidden', `the server denied access (403)${reasonIn(error)}`, error)
   if (status === 404 || status === 410) {
     return new AcpClientError(
       'not_found',
@@ -61,6 +60,11 @@ export function explainHttpError(error: unknown): unknown {
     )
   }
   return error
+}
+
+/** The bridge names the option behind a refusal in a line of text. Returns that as the end of a message, or `''`. */
+export function reasonIn({ body }: { readonly body: string }): string {
+  return /^[ -~]{1,200}$/.test(body) && !body.includes('<') ? `: ${body}` : ''
 }
 
 /** The error for an `initialize` that failed without a response. A browser does not tell a page why. */

@@ -46,8 +46,8 @@ const SOCKET_RULES = /* @__PURE__ */ Object.assign({}, SHARED_RULES, {
  * - With {@link createAcpBridge}, it has the same guarantees and notifications as {@link createAcpHttpStream}: sessions
  *   are restored after disconnects, bridge restarts and long periods offline.
  * - With other servers it is plain ACP, and the stream ends when the socket closes.
- * - If the first socket cannot be opened, `initialize` fails without a retry, because browsers do not distinguish an
- *   unavailable server from a rejection.
+ * - If the server cannot be reached at first, `initialize` fails without waiting for it.
+ * - If the bridge's `authorize` refuses a socket, the stream fails with the code `unauthorized` or `forbidden`.
  * - `write` waits for an open socket and resolves when it accepts the message.
  * - Binary frames are ignored.
  *

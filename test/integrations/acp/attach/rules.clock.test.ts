@@ -259,6 +259,87 @@ describe.each(SETUPS)('in version $version over $transport', (setup) => {
       expect(tab.state).toMatchObject({ status: 'live', isIncomplete: true })
     })
 
+    test('stays incomplete across loads, until the agent has supplied the rest', async () => {
+      const options = { sessionGraceMs: 1000, limits: { maxTranscriptBytes: 2000 } }
+      const { agent, attach } = await inTurn(setup, options)
+      for (let n = 0; n < 10; n++)
+        agent.update({ sessionUpdate: 'tool_call_update', toolCallId: `${n}`, title: 'x'.repeat(500) })
+      await flush()
+      const tab = await attach({ sessionId: SESSION })
+      tab.network.goOffline()
+      await passSeconds(5)
+      tab.network.goOnline()
+      await passSeconds(2)
+      expect([tab.text, tab.state.isIncomplete]).toEqual(['', true])
+      agent.finish()
+      await passSeconds(1)
+      expect([tab.text, tab.state.isIncomplete]).toEqual(['[go]one ', false])
+    })
+
+    test('is complete again after a load that the agent could serve', async () => {
+      const { agent, attach, fail } = await inTurn(setup, { limits: { maxTranscriptBytes: 2000 } })
+      for (let n = 0; n < 10; n++)
+        agent.update({ sessionUpdate: 'tool_call_update', toolCallId: `${n}`, title: 'x'.repeat(500) })
+      agent.finish()
+      await flush()
+      agent.intercept = (message) => isOpen(message) && fail(message)
+      const tab = await attach({ sessionId: SESSION })
+      expect([tab.text, tab.state.isIncomplete]).toEqual(['', true])
+      agent.intercept = () => false
+      void tab.session.open()
+      await passSeconds(1)
+      expect([tab.text, tab.state.isIncomplete]).toEqual(['[go]one ', false])
+    })
+
+    test("joins a live conversation without the agent's list, and reopens it in its own folder", async () => {
+      const { site, agent, attach, tab: first } = await afterTurn(setup)
+      const tab = await attach({ sessionId: SESSION, cwd: '/elsewhere' })
+      expect([tab.text, agent.calls('session/list')]).toEqual(['[go]one ', []])
+      first.unload()
+      await site.restart()
+      await passSeconds(3)
+      const folders = new Set(agent.received.filter(isOpen).map(({ params }) => params.cwd))
+      expect([tab.state.status, [...folders]]).toEqual(['live', ['/project']])
+    })
+
+    const stored = { sessions: [{ sessionId: SESSION, cwd: '/project' }] }
+    test.each<[string, (params: Message) => Message, object]>([
+      [
+        'repeats its cursor',
+        ({ cwd }) => ({ result: cwd ? stored : { sessions: [], nextCursor: 'again' } }),
+        { status: 'live' },
+      ],
+      [
+        'requires a folder',
+        ({ cwd }) => (cwd ? { result: stored } : { error: { code: -32602, message: 'cwd' } }),
+        { status: 'live' },
+      ],
+      [
+        'fails without a folder',
+        ({ cwd }) => (cwd ? { result: stored } : { error: { code: -32603, message: 'cwd' } }),
+        { status: 'live' },
+      ],
+      [
+        'fails for the other folders',
+        ({ cwd }) => (cwd ? { result: { sessions: [] } } : { error: { code: -32603, message: 'busy' } }),
+        { status: 'failed' },
+      ],
+      [
+        'omits it',
+        ({ cwd }) => (cwd ? { result: { sessions: [] } } : { error: { code: -32602, message: 'cwd' } }),
+        { status: 'gone', error: { message: 'the agent does not list this conversation' } },
+      ],
+    ])('a stored conversation, with a list that %s', async (_, list, expected) => {
+      const { site, agent, attach, tab: first } = await afterTurn(setup)
+      first.unload()
+      await site.restart()
+      agent.intercept = ({ id, method, params }) => {
+        if (method === 'session/list') agent.send({ id, ...list(params) })
+        return method === 'session/list'
+      }
+      expect((await attach({ sessionId: SESSION })).state).toMatchObject(expected)
+    })
+
     test('a list that fails keeps nobody from a live conversation, and does not make a stored one gone', async () => {
       const { site, agent, attach, fail, tab: first } = await afterTurn(setup)
       agent.intercept = (message) => message.method === 'session/list' && fail(message)

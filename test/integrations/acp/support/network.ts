@@ -14,6 +14,7 @@ export class Network {
   drops: (init: RequestInit) => boolean = () => false
   /** Carries each other HTTP request, and may delay or lose it or its response. `arrive` passes it to the bridge. */
   carry = (arrive: () => Promise<Response>, _init: RequestInit): Promise<Response> => arrive()
+  blocksSubprotocols = false
   #isDown = false
   /** How many more reads or frames may reach the page. */
   #credit = Infinity
@@ -77,19 +78,23 @@ export class Network {
   }
 
   get WebSocket(): WebSocketConstructor {
-    const connect = (client: SocketEnd, url: string) => this.#connect(client, url)
+    const connect = (client: SocketEnd, url: string, protocols: string[]) =>
+      this.#connect(client, url, protocols)
     class ClientEnd extends SocketEnd {
-      constructor(url: string) {
+      constructor(url: string, protocols: string[] = []) {
         super()
-        void connect(this, url)
+        void connect(this, url, protocols)
       }
     }
     return ClientEnd as unknown as WebSocketConstructor
   }
 
-  async #connect(client: SocketEnd, url: string): Promise<void> {
+  async #connect(client: SocketEnd, url: string, protocols: string[]): Promise<void> {
+    const headers = protocols.map((name): [string, string] => ['sec-websocket-protocol', name])
+    const isBlocked = this.#isDown || (this.blocksSubprotocols && protocols.length > 0)
     const accept =
-      !this.#isDown && (await this.#server.bridge.handleUpgrade(new Request(url.replace('ws', 'http'))))
+      !isBlocked &&
+      (await this.#server.bridge.handleUpgrade(new Request(url.replace('ws', 'http'), { headers })))
     if (typeof accept !== 'function' || this.#isDown) {
       client.tell('close', { code: 1006, reason: '' })
       return
@@ -107,8 +112,8 @@ export class Network {
     }
     client.other = server
     this.#disconnects.add(() => client.close(1006))
-    accept(server)
     client.tell('open')
+    accept(server)
   }
 
   #whenAllowed(deliver: () => void): void {

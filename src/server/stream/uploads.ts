@@ -1,17 +1,13 @@
 /*
- * Buffers request bodies, so that a request that is interrupted starts no run.
- *
- * The handler has not accepted these requests yet, so they never evict a retained response. If memory is short, the largest
- * unfinished upload is refused: a few stalled ones cannot lock out everybody else.
+ * Buffers request bodies within a budget. If memory is short, the largest unfinished upload is refused: a few stalled ones cannot lock
+ * out everybody else.
  */
 
-import { joinBytes } from '../../server/stream/join-bytes.ts'
 import { asBytes } from './as-bytes.ts'
-import { BodyDigest } from './digest.ts'
+import { joinBytes } from './join-bytes.ts'
 
 export interface RequestBody {
   readonly bytes: Uint8Array<ArrayBuffer>
-  readonly digest: string
   /** The application read the body first, so `bytes` is empty. */
   readonly wasUsed: boolean
 }
@@ -40,20 +36,27 @@ export class Uploads {
   }
 
   /** Calls back with the whole body, which is counted until the callback settles. Rejects if the upload fails. */
-  async with<T>(request: Request, callback: (body: RequestBody) => Promise<T>): Promise<T | UploadRefusal> {
+  async with<T>(
+    request: Request,
+    callback: (body: RequestBody) => T | Promise<T>,
+    onChunk?: (chunk: Uint8Array) => void,
+  ): Promise<T | UploadRefusal> {
     if (Number(request.headers.get('content-length')) > this.#maxRequestBytes) return 'request_too_large'
     const wasUsed = request.bodyUsed
     const upload: Upload = { reader: wasUsed ? undefined : request.body?.getReader(), cost: 0 }
     this.#unfinished.add(upload)
     try {
-      const body = await this.#read(upload, new BodyDigest(request.headers.get('content-type')))
-      return typeof body === 'string' ? body : await callback({ ...body, wasUsed })
+      const bytes = await this.#read(upload, onChunk)
+      return typeof bytes === 'string' ? bytes : await callback({ bytes, wasUsed })
     } finally {
       this.#forget(upload)
     }
   }
 
-  async #read(upload: Upload, digest: BodyDigest): Promise<Omit<RequestBody, 'wasUsed'> | UploadRefusal> {
+  async #read(
+    upload: Upload,
+    onChunk?: (chunk: Uint8Array) => void,
+  ): Promise<RequestBody['bytes'] | UploadRefusal> {
     const chunks: Uint8Array<ArrayBuffer>[] = []
     let length = 0
     while (upload.reader && !upload.refusal) {
@@ -68,11 +71,11 @@ export class Uploads {
       // A copy, since the source may reuse its buffer.
       const chunk = new Uint8Array(bytes)
       chunks.push(chunk)
-      digest.update(chunk)
+      onChunk?.(chunk)
       this.#charge(upload, chunk.length + CHUNK_COST)
     }
     this.#unfinished.delete(upload)
-    return upload.refusal ?? { bytes: joinBytes(chunks, length), digest: digest.finish() }
+    return upload.refusal ?? joinBytes(chunks, length)
   }
 
   #charge(upload: Upload, cost: number): void {

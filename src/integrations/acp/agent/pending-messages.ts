@@ -1,0 +1,71 @@
+/*
+ * Bounds the memory of clients' messages while they wait for an agent, or for its response. All bridges share one limit, as they share
+ * the heap.
+ */
+
+import { memoryLimit } from '../../../core/memory/heap.ts'
+import { CHARACTER_BYTES, OBJECT_BYTES } from '../../../core/memory/memory-of.ts'
+import { countOf } from '../../../util/json-depth.ts'
+import type { Message } from '../messages.ts'
+
+/** What each holder has beside the shared limit, so that large messages never lock out a Stop, a load or a short prompt. */
+const ALLOWANCE_BYTES = 65_536
+
+/** One message counts for at most this share of the limit, so the largest that `maxBodyBytes` allows fits beside some others. */
+const MAX_SHARE = 7 / 8
+
+const weights = /* @__PURE__ */ new WeakMap<object, number>()
+let sharedBytes = 0
+
+function sharedLimit(): number {
+  return Math.floor(memoryLimit() / 2)
+}
+
+/** Records the estimated memory of a message. Walking a million parsed objects would take as much memory again. */
+export function weigh(message: Message, json: string): void {
+  const bytes = CHARACTER_BYTES * json.length + OBJECT_BYTES * (countOf('{', json) + countOf('[', json))
+  weights.set(message, Math.min(bytes, Math.floor(MAX_SHARE * sharedLimit())))
+}
+
+/** Why a message does not fit. Short enough for the reason of a WebSocket's close. */
+export function pendingLimitText(): string {
+  return `pending messages exceed ${sharedLimit()} bytes, the limit for the server's heap: try again later`
+}
+
+/** The messages that one agent or socket holds. */
+export class PendingMessages {
+  readonly #small = new Set<Message>()
+  readonly #large = new Set<Message>()
+  #allowance = ALLOWANCE_BYTES
+
+  hasRoomFor(message: Message): boolean {
+    const bytes = weightOf(message)
+    return bytes <= this.#allowance || sharedBytes + bytes <= sharedLimit()
+  }
+
+  /** Counts the message, even if there is no room for it. */
+  add(message: Message): void {
+    const bytes = weightOf(message)
+    if (bytes <= this.#allowance) {
+      this.#small.add(message)
+      this.#allowance -= bytes
+    } else {
+      this.#large.add(message)
+      sharedBytes += bytes
+    }
+  }
+
+  delete(message: Message): void {
+    if (this.#small.delete(message)) this.#allowance += weightOf(message)
+    else if (this.#large.delete(message)) sharedBytes -= weightOf(message)
+  }
+
+  clear(): void {
+    for (const message of [...this.#small, ...this.#large]) this.delete(message)
+  }
+}
+
+/** 0 for a message that the bridge has made. */
+function weightOf(message: Message): number {
+  return weights.get(message) ?? 0
+}

@@ -1,0 +1,105 @@
+import { beforeEach, describe, expect, test, vi } from 'vitest'
+import { fakeClock } from '../../../support/http/surfaces.ts'
+import { flush, SETUPS, setupsOf } from '../support/deployment.ts'
+import { SESSION } from '../support/model-agent.ts'
+import { deploy, passSeconds } from '../support/scenes.ts'
+
+// As in a heap of 16 MiB: a message may have 256 KiB, and pending ones take up to 2 MiB, at three bytes for each character.
+vi.mock(import('../../../../src/core/memory/heap.ts'), async (original) => ({
+  ...(await original()),
+  memoryLimit: () => 4 * 2 ** 20,
+}))
+
+beforeEach(() => void fakeClock())
+
+const LARGE = 'x'.repeat(250_000)
+const TOO_MANY = {
+  error: { message: expect.stringContaining('2097152 bytes'), data: { code: 'too_many_requests' } },
+}
+
+describe.each(SETUPS)('in version $version over $transport', (setup) => {
+  /** Its agent responds to `_work` only when told to. */
+  async function busy(options = {}) {
+    const { site, agent } = deploy(setup, options)
+    agent.intercept = ({ method }) => method === '_work'
+    const page = await site.create()
+    async function work(data: unknown = LARGE): Promise<unknown> {
+      const response = page.request('_work', { data })
+      return Promise.race([response, flush().then(() => 'pending')])
+    }
+    return { site, agent, page, work }
+  }
+
+  test('maxBodyBytes follows the heap unless it is set, and a refusal names it', async () => {
+    const message = expect.stringContaining('maxBodyBytes (262144 bytes)')
+    expect(await (await busy()).work(LARGE + LARGE)).toMatchObject({ error: { message } })
+    expect(await (await busy({ limits: { maxBodyBytes: Infinity } })).work(LARGE.repeat(8))).toBe('pending')
+  })
+
+  test('a request that does not fit fails, a short one passes, and a response makes room', async () => {
+    const { agent, work } = await busy()
+    expect([await work(), await work(), await work()]).toMatchObject(['pending', 'pending', TOO_MANY])
+    expect([await work('x'.repeat(190_000)), await work('x'.repeat(20_000))]).toEqual(['pending', 'pending'])
+    expect(await work('x'.repeat(20_000))).toMatchObject(TOO_MANY)
+    agent.send({ id: agent.calls('_work')[0].id, result: {} })
+    await flush()
+    expect(await work()).toBe('pending')
+  })
+
+  test('objects count for more than their text', async () => {
+    const { work } = await busy()
+    const objects = Array.from({ length: 20_000 }, () => ({}))
+    expect([await work(objects), await work(objects)]).toMatchObject(['pending', TOO_MANY])
+  })
+
+  test('bridges share the limit, and one that closes makes room', async () => {
+    const [first, second] = [await busy(), await busy()]
+    expect([await first.work(), await first.work(), await second.work()]).toMatchObject([
+      'pending',
+      'pending',
+      TOO_MANY,
+    ])
+    await first.site.close()
+    expect(await second.work()).toBe('pending')
+  })
+
+  test('a large response reaches the agent at the limit, and takes no room afterward', async () => {
+    const { agent, page, work } = await busy()
+    await work()
+    for (const isFull of [false, true]) {
+      if (isFull) expect(await work()).toBe('pending')
+      const id = agent.request('_read', { sessionId: SESSION })
+      await flush()
+      page.respond({ text: LARGE })
+      await flush()
+      expect(agent.responsesTo(id)).toHaveLength(1)
+    }
+  })
+
+  test("an agent's initialize counts for as long as it runs, and that of a client that joins does not", async () => {
+    const { site } = deploy(setup)
+    const hello = { _meta: { data: LARGE } }
+    for (const query of ['?a', '?a', '?a', '?b']) await site.connect({ hello, query })
+    const refused = site.connect({ hello, query: '?c', stream: { maxRetries: 0 } })
+    refused.catch(() => {})
+    await passSeconds(1)
+    expect([site.agent.signals.length, site.pages.at(-1)?.errors.length]).toEqual([2, 1])
+  })
+})
+
+test.each(setupsOf(1))(
+  'a queued prompt that leaves with its client makes room, over $transport',
+  async (setup) => {
+    const { site } = deploy(setup, { authorize: () => true })
+    const first = await site.create()
+    void first.prompt('go')
+    for (const _ of [1, 2, 3]) {
+      const storage = new Map(first.options.storage)
+      const second = await site.join({ storage })
+      const response = second.prompt(LARGE)
+      expect(await Promise.race([response, flush().then(() => 'pending')])).toBe('pending')
+      await second.close()
+      await flush()
+    }
+  },
+)

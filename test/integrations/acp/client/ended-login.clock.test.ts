@@ -1,0 +1,116 @@
+import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import type { AcpBridgeOptions } from '../../../../src/integrations/acp/index.ts'
+import { fakeClock } from '../../../support/http/surfaces.ts'
+import { SETUPS, type Setup } from '../support/deployment.ts'
+import { deploy, passSeconds } from '../support/scenes.ts'
+import { Tab } from '../support/tab.ts'
+
+type Authorize = NonNullable<AcpBridgeOptions['authorize']>
+
+beforeEach(() => void fakeClock())
+
+const accept: Authorize = () => 'ada'
+const fail: Authorize = () => Promise.reject(new Error('the store is down'))
+const respond =
+  (status: number): Authorize =>
+  () =>
+    new Response(null, { status })
+
+const REFUSALS: [string, Authorize, string][] = [
+  ['false', () => false, 'unauthorized'],
+  ['a 401', respond(401), 'unauthorized'],
+  ['a 403', respond(403), 'forbidden'],
+]
+
+async function attached(setup: Setup, atFirst = accept) {
+  const authorize = vi.fn(atFirst)
+  const { site, agent } = deploy(setup, { authorize })
+  const tab = new Tab(site, setup)
+  onTestFinished(() => tab.unload())
+  await passSeconds(1)
+  async function reconnect(later: Authorize): Promise<void> {
+    authorize.mockImplementation(later)
+    tab.network.goOffline()
+    tab.network.goOnline()
+    await passSeconds(1)
+  }
+  return { site, agent, tab, authorize, reconnect }
+}
+
+describe.each(SETUPS)('in version $version over $transport', (setup) => {
+  test.each(REFUSALS)(
+    '%s from authorize closes the session, and rejects a waiting prompt',
+    async (_, later, code) => {
+      const { site, agent, tab, authorize } = await attached(setup)
+      tab.network.goOffline()
+      const outcome = tab.prompt('go')
+      await site.restart()
+      await passSeconds(2)
+      expect([tab.state.status, outcome]).toEqual(['live', {}])
+      authorize.mockImplementation(later)
+      tab.network.goOnline()
+      await passSeconds(2)
+      expect(tab.state).toMatchObject({ status: 'closed', isReconnecting: false, error: { code } })
+      expect([outcome.result, agent.calls('session/prompt')]).toEqual([`rejected: ${code}`, []])
+    },
+  )
+
+  test.each([...REFUSALS, ['an exception', fail, 'unauthorized']])(
+    'a page that opens after the logout learns of %s',
+    async (_, atFirst, code) => {
+      const { tab } = await attached(setup, atFirst as Authorize)
+      expect(tab.state).toMatchObject({ status: 'closed', error: { code } })
+    },
+  )
+})
+
+describe('a standard WebSocket', () => {
+  const setup: Setup = { version: 1, transport: 'WebSocket' }
+
+  test('outlasts each failure of authorize that is shorter than a minute, and no longer one', async () => {
+    const { tab, authorize, reconnect } = await attached(setup)
+    for (const _ of [1, 2]) {
+      await reconnect(fail)
+      await passSeconds(55)
+      authorize.mockImplementation(accept)
+      await passSeconds(1)
+      expect(tab.state).toMatchObject({ status: 'live', isReconnecting: false })
+    }
+    await reconnect(fail)
+    await passSeconds(61)
+    expect(tab.state).toMatchObject({ status: 'closed', error: { code: 'unauthorized' } })
+  })
+
+  test('outlasts any number of 503s', async () => {
+    const { tab, reconnect } = await attached(setup)
+    await reconnect(respond(503))
+    await passSeconds(90)
+    expect(tab.state).toMatchObject({ status: 'live', isReconnecting: true })
+  })
+
+  test.each([1, 2])(
+    'returns after %i failures, although its subprotocol is blocked or taken for a token',
+    async (failures) => {
+      for (const isBlocked of [true, false]) {
+        const { tab, authorize, reconnect } = await attached(setup)
+        tab.network.blocksSubprotocols = isBlocked
+        for (let n = 0; n < failures; n++) authorize.mockImplementationOnce(respond(503))
+        await reconnect(({ headers }) => !headers.has('sec-websocket-protocol') && 'ada')
+        expect(tab.state).toMatchObject({ status: 'live', isReconnecting: false })
+      }
+    },
+  )
+
+  test.each<[string, Record<string, string>]>([
+    ['another client', { origin: 'https://a.example' }],
+    [
+      'a site that is not allowed',
+      { origin: 'https://b.example', 'sec-websocket-protocol': 'resumable-bus.acp' },
+    ],
+  ])('of %s gets no socket', async (_, headers) => {
+    const { site } = deploy(setup, { authorize: () => false, allowedOrigins: ['https://a.example'] })
+    expect(await site.bridge.handleUpgrade(new Request('http://host/acp', { headers }))).toMatchObject({
+      status: 401,
+    })
+  })
+})
