@@ -156,15 +156,20 @@ describe.skipIf(SKIPPED !== undefined).each(CASES)(
       expect(app.conversation).toEqual([...turn('say endless 20', 10), ...turn('say again 5')])
     })
 
-    test('Stop dismisses the dialogs of both clients, and a late click approves nothing', async () => {
+    test.for([
+      { outcome: 'dismisses the dialogs of both clients', clicks: false },
+      { outcome: 'wins over a click that follows it at once', clicks: true },
+    ])('Stop $outcome', async ({ clicks }) => {
       const one = start()
       const two = await secondClient(one)
       const ended = one.session.prompt('touch say stopped 3')
-      const dialogs = [await one.untilDialog(), await two.untilDialog()] as const
+      const [own, other] = [await one.untilDialog(), await two.untilDialog()]
       one.session.stop()
-      dialogs[0].allow()
+      if (clicks) own.allow()
       expect(await ended).toEqual(STOPPED)
-      await until(() => dialogs.every(({ signal }) => signal.aborted), 'the dialogs to close', WAIT_MS)
+      // The SDK may read the cancellation a task later, and does not abort the signal of a handler that has responded by then.
+      const unanswered = clicks ? [other] : [own, other]
+      await until(() => unanswered.every(({ signal }) => signal.aborted), 'the dialogs to close', WAIT_MS)
       expect(await two.session.prompt('say next 3')).toEqual(DONE)
       expect(exists('stopped.txt')).toBe(false)
     })

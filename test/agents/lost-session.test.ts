@@ -6,15 +6,15 @@ import { describe, expect, onTestFailed, onTestFinished, test } from 'vitest'
 import { Deployment } from './deployment.ts'
 import { words } from './model.ts'
 import { Page } from './page.ts'
-import { AGENTS, CLAUDE_117, SKIPPED } from './programs.ts'
+import { AGENTS, CLAUDE_101, SKIPPED } from './programs.ts'
 
 const TIMEOUT_MS = 240_000
 const UNASKED = 'touch say unasked 3'
 
-/** The release of the other tests reports the loss with -32002 in both versions. In version 2, 0.117 says to resume the session. */
+/** 0.101 reports the loss with -32002 in both versions. In version 2, later releases say to resume the session. */
 const CLAUDES = AGENTS.filter(({ name }) => name === 'claude').flatMap((agent) => [
-  { ...agent, release: 'usual' },
-  { ...agent, release: '0.117', otherFile: CLAUDE_117 },
+  { ...agent, release: 'latest' },
+  { ...agent, release: '0.101', otherFile: CLAUDE_101 },
 ])
 
 describe.skipIf(SKIPPED !== undefined).each(CLAUDES)(

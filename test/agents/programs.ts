@@ -166,8 +166,8 @@ export interface Agent extends Behavior {
   readonly otherFile?: string
 }
 
-/** A later release of Claude's adapter than the one that most tests use. */
-export const CLAUDE_117 = 'claude-agent-acp-117/dist/index.js'
+/** An earlier release of Claude's adapter, which reports a lost session differently. */
+export const CLAUDE_101 = 'claude-agent-acp-101/dist/index.js'
 
 /** The other agents are tested too if they are installed. */
 export const AGENTS: readonly Agent[] = [

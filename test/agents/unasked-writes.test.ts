@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { describe, expect, onTestFailed, onTestFinished, test } from 'vitest'
 import { Deployment } from './deployment.ts'
 import { Page } from './page.ts'
-import { AGENTS, type Agent, CLAUDE_117, SKIPPED, STRICT_MODES } from './programs.ts'
+import { AGENTS, type Agent, CLAUDE_101, SKIPPED, STRICT_MODES } from './programs.ts'
 
 const TIMEOUT_MS = 240_000
 
@@ -14,7 +14,7 @@ const COMMANDS: Record<string, string[]> = { claude: ['/goal'], codex: ['/goal',
 
 const RELEASES = AGENTS.filter(({ name, offer }) => name in STRICT_MODES && offer === 2).flatMap((agent) => [
   { ...agent, title: agent.name },
-  ...(agent.name === 'claude' ? [{ ...agent, title: 'claude 0.117', otherFile: CLAUDE_117 }] : []),
+  ...(agent.name === 'claude' ? [{ ...agent, title: 'claude 0.101', otherFile: CLAUDE_101 }] : []),
 ])
 
 async function deploy(agent: Agent): Promise<Deployment> {
