@@ -77,7 +77,9 @@ describe.each([
     const received: string[] = []
     socket.on('message', (text) => received.push(`${text}`))
     for (const n of numbers) socket.send(prompt(n, data))
-    await expect.poll(() => received.join()).toMatch(new RegExp(`"id":${count},.*pending messages exceed`))
+    // The bridge responds to this one itself, after it has taken the others.
+    socket.send(initialize())
+    await expect.poll(() => received.join()).toContain('already initialized')
     expect((await post(initialize())).status).toBe(200)
   })
 

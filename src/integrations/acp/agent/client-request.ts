@@ -1,5 +1,5 @@
 import type { ErrorCode } from '../../../util/error-code.ts'
-import { errorResponse, type Message } from '../messages.ts'
+import { errorResponse, fieldsOf, listOf, type Message } from '../messages.ts'
 import { AUTOMATIC_ID } from '../wire.ts'
 import type { ClientConnection } from './client-connection.ts'
 import type { PendingMessages } from './pending-messages.ts'
@@ -21,7 +21,7 @@ export function isAutomatic({ id }: Message): boolean {
 export class ClientRequest {
   /** The connection that gets the response. A prompt follows its client to a new connection. */
   client: ClientConnection
-  readonly message: Message
+  message: Message
   readonly receivedAt: number = Date.now()
   /** The client has opened the session again since, so its view no longer shows this prompt. */
   predatesView = false
@@ -51,6 +51,20 @@ export class ClientRequest {
     return (
       this.message.method === 'session/load' && sessionId !== undefined && !this.client.hasOpened(sessionId)
     )
+  }
+
+  /** Releases the content of a prompt that the agent has read, since its turn may last for hours. */
+  dropContent(): void {
+    const { jsonrpc, id, method, params } = this.message
+    const { sessionId, prompt } = fieldsOf(params)
+    const rest = { jsonrpc, id, method, params: { sessionId } }
+    // The turn keeps a copy of the text, to recognize its echo.
+    const length = listOf(prompt).reduce(
+      (sum, { text }) => sum + (typeof text === 'string' ? text.length : 0),
+      0,
+    )
+    this.#pending.shrink(this.message, rest, length)
+    this.message = rest
   }
 
   /** Sends a response under this request's ID. False if the client does not get it. */

@@ -82,6 +82,7 @@ export class ForwardedRequests {
     const message = this.#add(request, onResponse)
     const wasRead = await this.#agent.peer.deliver(message)
     if (!wasRead) this.#remove(message.id)
+    else if (request.isPrompt) request.dropContent()
     return wasRead
   }
 

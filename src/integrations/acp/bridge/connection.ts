@@ -51,6 +51,7 @@ export interface ConnectionOptions {
 export type Rejection =
   | 'agent_gone'
   | 'backlog_full'
+  | 'memory_full'
   | 'id_too_long'
   | 'already_initialized'
   | 'duplicate_id'
@@ -238,10 +239,9 @@ export abstract class Connection implements ClientConnection {
   protected admit(message: Message, sessionId: string | undefined): Rejection | undefined {
     const { maxPendingRequests } = this.context.settings.limits
     if (this.#hasEnded) return 'agent_gone'
-    const { backlog, pending } = this.#agent
-    if (backlog >= maxPendingRequests) return 'backlog_full'
-    // A response or notification can wait until the agent has read the others. A turn may need it, so it never waits for a turn.
-    if (backlog > 0 && !isRequest(message) && !pending.hasRoomFor(message)) return 'backlog_full'
+    if (this.#agent.backlog >= maxPendingRequests) return 'backlog_full'
+    // A response or notification can wait until the agents have read the others. A request gets an error from the agent's side.
+    if (!isRequest(message) && !this.#agent.pending.hasRoomFor(message)) return 'memory_full'
     // The agent chose the ID of a response.
     if (isResponse(message)) return undefined
     if (this.isTooLong(sessionId) || this.isTooLong(message.id)) return 'id_too_long'

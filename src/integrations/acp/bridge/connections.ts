@@ -35,7 +35,8 @@ export class Connections implements BridgeContext {
       maxReplyBytes: settings.limits.maxTotalReplyBytes,
       closeLargest: true,
     })
-    this.uploads = new Uploads(settings.limits.maxBodyBytes, () => memoryLimit() / 2)
+    const { maxBodyBytes } = settings.limits
+    this.uploads = new Uploads(maxBodyBytes, () => Math.max(memoryLimit() / 2, 2 * maxBodyBytes))
     this.#agents = new Agents({ settings, report: (diagnostic) => this.report(diagnostic) })
   }
 

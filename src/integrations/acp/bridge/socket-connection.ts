@@ -8,6 +8,7 @@ import { cursorText } from '../../../protocol/cursor.ts'
 import type { ErrorCode } from '../../../util/error-code.ts'
 import { type Cursor, parseCursor } from '../../../wire/last-event-id/index.ts'
 import { AGENT_GONE } from '../agent/client-request.ts'
+import { pendingLimitText } from '../agent/pending-messages.ts'
 import { limitDepth } from '../depth-limit.ts'
 import { isRequest, type Message, sessionOf } from '../messages.ts'
 import { termsIn, withTerms } from '../terms.ts'
@@ -21,8 +22,8 @@ import type { AcpStream } from './stream.ts'
 /** How long sending one message may take. It may be large, and a socket reports no progress within it. */
 const STALL_TIMEOUT_MS = 300_000
 
-/** A full backlog has no error response, because it also applies to notifications and responses. */
-type RequestRejection = Exclude<Rejection, 'backlog_full'>
+/** The others have no error response, because they apply to notifications and responses. */
+type RequestRejection = Exclude<Rejection, 'backlog_full' | 'memory_full'>
 
 const ERRORS: Readonly<Record<RequestRejection, readonly [code: ErrorCode, message: string]>> = {
   agent_gone: ['agent_gone', AGENT_GONE],
@@ -138,9 +139,12 @@ export class SocketConnection extends Connection {
       return
     }
     const rejection = this.admit(message, sessionOf(message))
-    if (rejection === 'backlog_full') {
+    if (rejection === 'backlog_full' || rejection === 'memory_full') {
       // The message is not counted, so a client that resumes sends it again.
-      this.#socket?.close(CLOSE.tryLater, 'maxPendingRequests')
+      this.#socket?.close(
+        CLOSE.tryLater,
+        rejection === 'memory_full' ? pendingLimitText() : 'maxPendingRequests',
+      )
       return
     }
     this.#receivedCount++
@@ -149,7 +153,9 @@ export class SocketConnection extends Connection {
   }
 
   async #forward(message: Message): Promise<void> {
-    const wasRead = await this.agent.receive(this, message)
+    const read = this.agent.receive(this, message)
+    if (this.agent.pending.isCrowding(message)) this.#socket?.holdBackUntil(read)
+    const wasRead = await read
     if (!wasRead && this.dropRequest(message)) this.#reject(message, 'agent_gone')
   }
 

@@ -4,7 +4,7 @@ import { LOGIN_DURATION_MS } from '../../../server/stream/max-duration.ts'
 import { bindContext } from '../../../util/async-context.ts'
 import { after, pause } from '../../../util/timer.ts'
 import type { Message } from '../messages.ts'
-import { authorize, type Caller } from './authorize.ts'
+import { type Caller, type Verdict, verdictOn } from './authorize.ts'
 import type { BridgeContext } from './connection.ts'
 import { CLOSE, type ServerSocket } from './socket.ts'
 
@@ -16,13 +16,10 @@ const RETRY_DELAYS_MS = [1000, 2000, 4000]
 /** How long a check may take, with its retries. */
 const TIMEOUT_MS = 30_000
 
-/** `failed`: an exception, a 5xx or a timeout, which may be the fault of the login store. */
-type Verdict = 'accepted' | 'refused' | 'failed'
-
 /** Closes the socket once its login has ended. To be called in the async context of the upgrade, which `authorize` may read. */
 export function watchLogin(socket: ServerSocket, caller: Caller, context: BridgeContext): void {
   const ask = bindContext((delays: readonly number[], reporter: BridgeContext['report']) =>
-    inTime(verdictOn(caller, { settings: context.settings, report: reporter }, delays)),
+    inTime(verdictWithRetries(caller, { settings: context.settings, report: reporter }, delays)),
   )
   let isWatching = true
   /** Until `authorize` has accepted the request twice, an exception may be how it refuses a used ticket. */
@@ -71,18 +68,15 @@ export function watchLogin(socket: ServerSocket, caller: Caller, context: Bridge
 
 function ignore(): void {}
 
-async function verdictOn(
+async function verdictWithRetries(
   known: Caller,
   context: Pick<BridgeContext, 'settings' | 'report'>,
   [delayMs, ...delays]: readonly number[],
 ): Promise<Verdict> {
-  let hasThrown = false
-  const caller = await authorize(known.request, context, () => (hasThrown = true))
-  if ('owner' in caller) return caller.owner === known.owner ? 'accepted' : 'refused'
-  if (!hasThrown && caller.status < 500) return 'refused'
-  if (delayMs === undefined) return 'failed'
+  const verdict = await verdictOn(known.request, context, known)
+  if (verdict !== 'failed' || delayMs === undefined) return verdict
   await pause(delayMs)
-  return verdictOn(known, context, delays)
+  return verdictWithRetries(known, context, delays)
 }
 
 function inTime(verdict: Promise<Verdict>): Promise<Verdict> {

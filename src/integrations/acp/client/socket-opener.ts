@@ -63,6 +63,7 @@ export class SocketOpener {
     if (!status) return outcome
     // An `authorize` that looks for a token among the subprotocols may have refused only because of ours.
     const plain = await this.#open(first, timeoutMs, signal, undefined)
+    if (!('error' in plain)) this.#failingSince = undefined
     if (!plain.socket?.mayBeRefused) return plain
     const error = new SseHttpError(`the server responded with ${status}`, status, this.#settings.url, '')
     return { ...plain, error }

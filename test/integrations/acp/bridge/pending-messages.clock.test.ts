@@ -1,8 +1,11 @@
 import { beforeEach, describe, expect, test, vi } from 'vitest'
+import { type Message, MockAgent } from '../../../support/acp/agent.ts'
+import { INITIALIZE, JSON_HEADERS, scene } from '../../../support/acp/bridge.ts'
 import { fakeClock } from '../../../support/http/surfaces.ts'
 import { flush, SETUPS, setupsOf } from '../support/deployment.ts'
 import { SESSION } from '../support/model-agent.ts'
 import { deploy, passSeconds } from '../support/scenes.ts'
+import { rawSocket } from './raw-socket.ts'
 
 // As in a heap of 16 MiB: a message may have 256 KiB, and pending ones take up to 2 MiB, at three bytes for each character.
 vi.mock(import('../../../../src/core/memory/heap.ts'), async (original) => ({
@@ -103,3 +106,67 @@ test.each(setupsOf(1))(
     }
   },
 )
+
+test.each(setupsOf(1))('of a running prompt, only the text counts, over $transport', async (setup) => {
+  const { site, agent } = deploy(setup)
+  const page = await site.create()
+  const image = { type: 'image', data: LARGE }
+  const text = { type: 'text', text: LARGE }
+  const responses = []
+  for (const block of [image, image, image, text, text, text]) {
+    const response = page.request('session/prompt', { sessionId: SESSION, prompt: [block] })
+    responses.push(await Promise.race([response, flush().then(() => 'pending')]))
+  }
+  expect(responses).toMatchObject([...Array(5).fill('pending'), TOO_MANY])
+  agent.finish()
+})
+
+describe('with agents that have stopped reading', () => {
+  const notification = JSON.stringify({ jsonrpc: '2.0', method: '_note', params: { LARGE } })
+
+  function stalled(options = {}) {
+    const reads: (() => void)[] = []
+    const write = ({ method }: Message) =>
+      method === '_note' ? new Promise<void>((resolve) => reads.push(resolve)) : undefined
+    return { server: scene(options, () => new MockAgent({ write })), reads }
+  }
+
+  test('a socket is paused before the limit, and closed at it', async () => {
+    const { server, reads } = stalled()
+    const sockets = []
+    for (const _ of [1, 2, 3]) {
+      const { socket, write } = await rawSocket(server, JSON.stringify(INITIALIZE))
+      sockets.push(Object.assign(socket, { pause: vi.fn(), resume: vi.fn(), close: vi.fn() }))
+      write(notification)
+      await flush()
+    }
+    expect(sockets.map(({ pause, close }) => [pause.mock.calls.length, close.mock.calls])).toEqual([
+      [0, []],
+      [1, []],
+      [0, [[1013, expect.stringContaining('2097152 bytes')]]],
+    ])
+    expect(sockets[1]?.resume).not.toHaveBeenCalled()
+    reads[1]?.()
+    await flush()
+    expect(sockets[1]?.resume).toHaveBeenCalled()
+  })
+})
+
+test.each([
+  [{}, 12, true],
+  [{ maxBodyBytes: 2 ** 22 }, 12, false],
+])('with the limits %j, %i stalled uploads have one refused: %s', async (limits, count, isRefused) => {
+  const { bridge } = scene({ limits })
+  const statuses: number[] = []
+  for (let n = 0; n < count; n++) {
+    const body = new ReadableStream({
+      start: (controller) => controller.enqueue(new TextEncoder().encode(LARGE)),
+    })
+    const init = { method: 'POST', headers: JSON_HEADERS, body, duplex: 'half' }
+    void bridge
+      .handleRequest(new Request('http://host/acp', init))
+      .then(({ status }) => statuses.push(status))
+  }
+  await flush()
+  expect([...new Set(statuses)]).toEqual(isRefused ? [503] : [])
+})

@@ -11,8 +11,7 @@ const PAGE = { host: 'a.example', origin: 'http://a.example' }
 describe.each(['HTTP', 'WebSocket'])('over %s', (transport) => {
   function bridgeWith(options: Options) {
     const { bridge } = scene({ authorize: () => 'ada', ...options })
-    return async (headers: Record<string, string>): Promise<number> => {
-      const url = 'http://host/secret?token=t'
+    return async (headers: Record<string, string>, url = 'http://host/secret?token=t'): Promise<number> => {
       const post = {
         method: 'POST',
         headers: { ...JSON_HEADERS, ...headers },
@@ -40,6 +39,21 @@ describe.each(['HTTP', 'WebSocket'])('over %s', (transport) => {
       expect(printed).toEqual([expect.stringMatching(/allowedOrigins.*"http:\/\/a\.example"/)])
     },
   )
+
+  it('so is one that needs only the usual path', async () => {
+    const open = bridgeWith({ authorize: ({ url }) => url.endsWith('/acp') && 'ada' })
+    expect(await open(PAGE, 'http://host/acp')).toBe(403)
+  })
+
+  it('so is one for which authorize has failed before', async () => {
+    const authorize = vi
+      .fn(async () => 'ada')
+      .mockResolvedValueOnce('ada')
+      .mockRejectedValueOnce(new Error('down'))
+    const open = bridgeWith({ authorize })
+    await open(PAGE)
+    expect(await open(PAGE)).toBe(403)
+  })
 
   it('so is one that hides its origin', async () => {
     expect(await bridgeWith({})({ ...PAGE, origin: 'null' })).toBe(403)

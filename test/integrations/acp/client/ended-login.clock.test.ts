@@ -81,6 +81,13 @@ describe('a standard WebSocket', () => {
     expect(tab.state).toMatchObject({ status: 'closed', error: { code: 'unauthorized' } })
   })
 
+  test('outlasts a brief failure of authorize after one at its start', async () => {
+    let calls = 0
+    const { tab, reconnect } = await attached(setup, (request) => (++calls > 2 ? accept : fail)(request))
+    await reconnect(fail)
+    expect(tab.state).toMatchObject({ status: 'live', isReconnecting: true })
+  })
+
   test('outlasts any number of 503s', async () => {
     const { tab, reconnect } = await attached(setup)
     await reconnect(respond(503))
