@@ -134,6 +134,7 @@ const methods = {
     return { protocolVersion, info: { name: 'scripted', version: '1' }, capabilities: { session: {} } }
   },
   'session/new'({ cwd }) {
+    if (!existsSync(cwd)) throw new Error('spawn failed')
     const sessionId = randomUUID()
     return { sessionId, ...begin(sessionId, cwd) }
   },

@@ -1,0 +1,131 @@
+// Manual: docs/guides/acp.md
+// The form for a prompt. Until the conversation shows a prompt, its text is visible and survives a reload.
+import type { AttachedState } from 'resumable-bus/acp'
+import { add } from './dom.js'
+import { storage } from './sessions.js'
+import { countPrompts, waitingList } from './view.js'
+
+/** `copies`: how often the conversation has this text once the prompt has arrived. Unknown while the history loads. */
+type Prompt = { text: string; copies?: number }
+type Saved = { draft: string; prompts: Prompt[] }
+
+const RESTORED =
+  'This prompt was waiting when the page was left. It has not appeared in the conversation yet.'
+
+// After `main`, so that Tab and Enter in the prompt cannot reach a dialog.
+const form = add(document.body, 'form')
+const input = add(form, 'textarea', { name: 'text', ariaLabel: 'Prompt', required: true })
+const send = add(form, 'button', { name: 'send', textContent: 'Send' })
+const problem = add(form, 'output', { name: 'problem' })
+
+const waiting = new Map<Prompt, HTMLElement>()
+/** These were waiting before a reload, and are back in the input. They may still arrive. */
+let restored: Prompt[] = []
+/** In `storage`. Undefined after a logout. */
+let key: string | undefined
+let isLive = false
+
+const keyOf = (sessionId = '') => `draft ${sessionId}`
+const joined = (...texts: string[]) => texts.filter(Boolean).join('\n')
+const textOf = (prompts: Prompt[]) => joined(...prompts.map(({ text }) => text))
+const hasArrived = ({ text, copies = Infinity }: Prompt) => countPrompts(text) >= copies
+
+export function offerForm(sessionId: string | undefined, ask: (text: string) => Promise<unknown>) {
+  key = keyOf(sessionId)
+  const { draft, prompts }: Saved = JSON.parse(storage.getItem(key) ?? '{ "draft": "", "prompts": [] }')
+  restored = prompts
+  input.value = joined(textOf(restored), draft)
+  refreshPrompts()
+
+  form.onsubmit = async (event) => {
+    event.preventDefault()
+    if (!input.value.trim()) return
+    const prompt = { text: input.value }
+    const entry = add(waitingList, 'p', { className: 'waiting', textContent: prompt.text })
+    add(entry, 'small', { textContent: 'Waiting…' })
+    waiting.set(prompt, entry)
+    restored = []
+    send.disabled = true
+    input.value = problem.value = ''
+    refreshPrompts()
+    try {
+      await ask(prompt.text)
+    } catch (error) {
+      if (!key) return
+      problem.value = (error as Error).message
+      input.value = joined(prompt.text, input.value) // with what the user has typed since
+    }
+    stopWaiting(prompt)
+    send.disabled = false
+    save()
+  }
+}
+
+input.oninput = () => {
+  send.disabled = false // `ask` lasts the whole turn
+  save()
+}
+input.onkeydown = (event) => {
+  const isComposing = event.isComposing || event.keyCode === 229 // Safari sets only the key code
+  // A touch keyboard has no Shift+Enter for a new line.
+  if (event.key !== 'Enter' || event.shiftKey || isComposing || matchMedia('(pointer: coarse)').matches)
+    return
+  event.preventDefault()
+  send.click()
+}
+
+export function followState({ sessionId, status }: AttachedState) {
+  isLive = status === 'live'
+  if (key && sessionId && key !== keyOf(sessionId)) {
+    storage.removeItem(key)
+    key = keyOf(sessionId)
+  }
+  refreshPrompts()
+}
+
+/** Call this when the user's messages have changed. */
+export function refreshPrompts() {
+  if (!isLive) return save()
+  const earlier = new Map<string, number>()
+  for (const prompt of waiting.keys()) {
+    prompt.copies ??= (earlier.get(prompt.text) ?? countPrompts(prompt.text)) + 1
+    earlier.set(prompt.text, prompt.copies)
+    if (hasArrived(prompt)) stopWaiting(prompt)
+  }
+  const typed = typedText()
+  const rest = restored.filter((prompt) => !hasArrived(prompt))
+  if (rest.length < restored.length) input.value = joined(textOf(rest), typed)
+  restored = rest
+  save()
+}
+
+function stopWaiting(prompt: Prompt) {
+  waiting.get(prompt)?.remove()
+  waiting.delete(prompt)
+}
+
+/** The input without the restored prompts. Once the user has edited those, they count as typed. */
+function typedText() {
+  if (!`${input.value}\n`.startsWith(`${textOf(restored)}\n`)) restored = []
+  return restored.length > 0 ? input.value.slice(textOf(restored).length + 1) : input.value
+}
+
+function save() {
+  if (!key) return
+  const saved: Saved = { draft: typedText(), prompts: [...restored, ...waiting.keys()] }
+  if (restored.length > 0) problem.value = RESTORED
+  else if (problem.value === RESTORED) problem.value = ''
+  storage.removeItem(key)
+  try {
+    if (saved.draft || saved.prompts.length > 0) storage.setItem(key, JSON.stringify(saved))
+  } catch {
+    // A full storage must not keep the user from sending.
+  }
+}
+
+export function clearForm() {
+  key = undefined
+  restored = []
+  input.value = problem.value = ''
+  for (const prompt of waiting.keys()) stopWaiting(prompt)
+}

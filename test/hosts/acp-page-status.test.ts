@@ -1,0 +1,163 @@
+/** The page of docs/guides/acp.md shows what has happened to a prompt, an answer and a tool call. */
+
+import { existsSync } from 'node:fs'
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Page } from 'playwright-core'
+import { describe, expect, test } from 'vitest'
+import { expectReadable } from '../demo/browser.ts'
+import { conversationOf, describeGuidePage, eventually, send, statusOf } from './acp-page.ts'
+
+const waitingIn = (tab: Page) => eventually(() => tab.locator('.waiting:visible').allTextContents())
+const inputOf = (tab: Page) => eventually(() => tab.getByLabel('Prompt').inputValue())
+const click = (tab: Page, name: string) => tab.getByRole('button', { name, exact: true }).click()
+const reply = (word: string) => [`say ${word}`, `${word}1 ${word}2 ${word}3`]
+
+/** Lets the test take one tab offline, while the others stay connected. Call it before the tab loads the page. */
+async function linkOf(tab: Page) {
+  let isUp = true
+  let cut = async () => {}
+  await tab.routeWebSocket('**/acp', (socket) => {
+    if (!isUp) return socket.close({ code: 3000 })
+    const server = socket.connectToServer()
+    cut = () => server.close({ code: 3000 })
+  })
+  return {
+    async down() {
+      isUp = false
+      await cut()
+      await statusOf(tab).toContain('Reconnecting')
+    },
+    up() {
+      isUp = true
+    },
+  }
+}
+
+describeGuidePage('status', (start) => {
+  describe.each([1, 2])('in version %i', (version) => {
+    async function afterOneTurn() {
+      const app = await start(version)
+      const tab = await app.context.newPage()
+      const link = await linkOf(tab)
+      await tab.goto(app.url)
+      await send(tab, 'say <b>')
+      await statusOf(tab).toBe('Done.')
+      return { app, tab, link }
+    }
+
+    test('a prompt that waits for the network is visible until the conversation has it', async () => {
+      const { tab, link } = await afterOneTurn()
+      await link.down()
+      await send(tab, 'say endless')
+      await waitingIn(tab).toEqual(['say endlessWaiting…'])
+      await expectReadable(tab, 'waiting')
+      link.up()
+      await tab.getByText('endless1').waitFor()
+      await waitingIn(tab).toEqual([])
+      await tab.reload()
+      await tab.getByText('endless1').waitFor()
+      await inputOf(tab).toBe('')
+    })
+
+    test('reloads keep a waiting prompt, even a repeated one, and a draft, in their conversation only', async () => {
+      const { app, tab, link } = await afterOneTurn()
+      await link.down()
+      await send(tab, 'say <b>')
+      await tab.getByLabel('Prompt').fill('and more')
+      await waitingIn(tab).toEqual(['say <b>Waiting…'])
+      await tab.reload()
+      link.up()
+      await tab.reload()
+      await statusOf(tab).toBe('Done.')
+      await inputOf(tab).toBe('say <b>\nand more')
+      expect(await tab.locator('output').textContent()).toContain('has not appeared')
+      expect(await conversationOf(tab)).toEqual(reply('<b>'))
+
+      const address = tab.url()
+      await tab.goto(`${app.url}?session=`)
+      await tab.getByLabel('Mode').waitFor()
+      await inputOf(tab).toBe('')
+      await tab.goto(address)
+      await inputOf(tab).toBe('say <b>\nand more')
+    })
+
+    test('a logout forgets a waiting prompt', async () => {
+      const { tab, link } = await afterOneTurn()
+      await link.down()
+      await send(tab, 'say secret')
+      await waitingIn(tab).toHaveLength(1)
+      await tab.evaluate("import('/client.js').then(({ logOut }) => logOut())")
+      await statusOf(tab).toContain('not connected')
+      expect(await tab.evaluate(() => JSON.stringify(sessionStorage))).not.toContain('secret')
+      await inputOf(tab).toBe('')
+      await waitingIn(tab).toEqual([])
+    })
+
+    test('spaces and a double click start no extra turn', async () => {
+      const { tab } = await afterOneTurn()
+      await send(tab, ' \n ')
+      await tab.getByLabel('Prompt').fill('say two')
+      await tab.getByRole('button', { name: 'Send' }).dblclick()
+      await tab.getByText('two3').waitFor()
+      await send(tab, 'say three')
+      await eventually(() => conversationOf(tab)).toEqual(['<b>', 'two', 'three'].flatMap(reply))
+    })
+
+    test('an answer that came second is said not to count', async () => {
+      const { app, tab, link } = await afterOneTurn()
+      await tab.getByLabel('Mode').selectOption('default')
+      await send(tab, 'write say file')
+      const other = await app.openTab(tab.url())
+      await tab.getByRole('dialog').waitFor()
+      await link.down()
+      await click(tab, 'Reject')
+      await click(other, 'Allow')
+      await statusOf(other).toBe('Done.')
+      link.up()
+      await statusOf(tab).toMatch(/^Your answer did not count.*Done\.$/)
+      expect(existsSync(join(app.cwd, 'file.txt'))).toBe(true)
+    })
+
+    test('a call that its turn has left open is unfinished, also in the history of a later turn', async () => {
+      const { app, tab } = await afterOneTurn()
+      const sessionUpdate = version === 1 ? 'tool_call' : 'tool_call_update'
+      const earlier = [{ sessionUpdate, toolCallId: 'call', title: 'Play', status: 'pending' }]
+      await writeFile(join(app.cwd, 'script.json'), JSON.stringify({ earlier, toolCall: {} }))
+      const call = () => eventually(() => tab.locator('.tool').textContent())
+      await send(tab, 'play')
+      await tab.getByRole('dialog').waitFor()
+      await call().toBe('Play (pending)')
+      await click(tab, 'Stop')
+      await call().toBe('Play (unfinished)')
+      await send(tab, 'say endless')
+      await tab.getByText('endless1').waitFor()
+      await tab.reload()
+      await statusOf(tab).toBe('Working…')
+      await call().toBe('Play (unfinished)')
+    })
+
+    test('a folder in which no conversation starts is named', async () => {
+      const app = await start(version, { pageCwd: '/no/such/folder' })
+      await statusOf(await app.openTab()).toContain('started in /no/such/folder: spawn failed')
+    })
+  })
+
+  test("a prompt that waits for another tab's turn is visible, and leaves the input once it runs after a reload", async () => {
+    const app = await start(1)
+    const first = await app.openTab()
+    await first.getByLabel('Mode').selectOption('default')
+    await send(first, 'write say file')
+    await first.getByRole('dialog').waitFor()
+    const tab = await app.openTab(first.url())
+    await tab.getByRole('dialog').waitFor()
+    await send(tab, 'say next')
+    await waitingIn(tab).toEqual(['say nextWaiting…'])
+    await tab.reload()
+    await inputOf(tab).toBe('say next')
+    await click(tab, 'Allow')
+    await tab.getByText('next3').waitFor()
+    await inputOf(tab).toBe('')
+    expect(await tab.locator('output').textContent()).toBe('')
+  })
+})
