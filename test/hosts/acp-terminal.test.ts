@@ -7,13 +7,15 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { build } from 'esbuild'
 import { expect, onTestFinished, test } from 'vitest'
-import { printedWith, recipeFile } from '../support/manual/printed.ts'
-import { ACP_TOKEN, describeGuidePage, eventually, type GuidePage } from './acp-page.ts'
+import { printedWith } from '../support/manual/printed.ts'
+import { chaosProxy } from '../support/network/chaos-proxy.ts'
+import { ACP_TOKEN, describeGuidePage, eventually, type GuidePage, send } from './acp-page.ts'
 
-async function startTerminal(app: GuidePage, token = ACP_TOKEN) {
-  const file = join(app.recipe, 'terminal.mjs')
-  await writeFile(file, recipeFile('acp/terminal.mjs').replace(':3000', `:${app.port}`))
-  const child = spawn(process.execPath, [file], { cwd: app.cwd, env: { ACP_TOKEN: token } })
+function startTerminal(app: GuidePage, env: object = {}, ...args: string[]) {
+  const child = spawn(process.execPath, [join(app.recipe, 'terminal.mjs'), ...args], {
+    cwd: app.cwd,
+    env: { ACP_TOKEN, ACP_URL: `${app.url}acp`, ...env },
+  })
   onTestFinished(() => void child.kill('SIGKILL'))
   let output = ''
   for (const stream of [child.stdout, child.stderr])
@@ -23,6 +25,7 @@ async function startTerminal(app: GuidePage, token = ACP_TOKEN) {
   return {
     exited: once(child, 'close').then(([code]) => code),
     type: (line: string) => child.stdin.write(`${line}\n`),
+    output: () => output,
     detach: () => child.stdin.end(),
     async shows(pattern: RegExp) {
       await eventually(async () => output).toMatch(pattern)
@@ -31,12 +34,15 @@ async function startTerminal(app: GuidePage, token = ACP_TOKEN) {
   }
 }
 
-async function openReactPage(app: GuidePage, sessionId: string) {
+async function openReactPage(app: GuidePage, sessionId: string | null) {
   const contents = `${printedWith('guides/acp.md', 'function Chat')}
-    import { StrictMode } from 'react'
+    import { Activity, StrictMode } from 'react'
     import { createRoot } from 'react-dom/client'
     const props = ${JSON.stringify({ cwd: app.cwd, sessionId })}
-    createRoot(document.querySelector('main')).render(<StrictMode><Chat {...props} /></StrictMode>)`
+    const root = createRoot(document.querySelector('main'))
+    window.render = (mode, change) =>
+      root.render(<StrictMode><Activity mode={mode}><Chat {...Object.assign(props, change)} /></Activity></StrictMode>)
+    render('visible')`
   const folder = join(app.recipe, '../public')
   await build({
     stdin: { contents, loader: 'tsx', resolveDir: app.recipe },
@@ -49,11 +55,141 @@ async function openReactPage(app: GuidePage, sessionId: string) {
   return app.openTab(`${app.url}react.html`)
 }
 
+/** A conversation in which the recipe's page has asked for a write, which awaits its permission. */
+async function startAsking(app: GuidePage) {
+  const tab = await app.openTab()
+  await tab.getByLabel('Mode').selectOption('default')
+  await send(tab, 'write say file')
+  await tab.getByRole('dialog').waitFor()
+  return { tab, sessionId: new URL(tab.url()).searchParams.get('session') as string }
+}
+
+describeGuidePage('the terminal', (start) => {
+  test('prints a dialog once, trims an answer, skips spaces, and shows a waiting prompt', async () => {
+    const app = await start(1)
+    const { sessionId } = await startAsking(app)
+    const terminal = startTerminal(app, {}, sessionId)
+    await terminal.shows(/\/2 Reject/)
+    await terminal.shows(/live, running/)
+    for (const line of ['  ', 'say next', ' /1 ']) terminal.type(line)
+    await terminal.shows(/"say next" is waiting.*file3.*next3/s)
+    expect(terminal.output().match(/\/2 Reject/g)).toHaveLength(1)
+    expect(terminal.output().match(/^> .*/gm)).toEqual(['> write say file', '> say next'])
+    expect([existsSync(join(app.cwd, 'file.txt')), terminal.output().includes('not count')]).toEqual([
+      true,
+      false,
+    ])
+  })
+
+  test('says that an answer did not count, whether or not it knew of the first', async () => {
+    const app = await start(1)
+    const { tab, sessionId } = await startAsking(app)
+    const proxy = await chaosProxy(app.port)
+    const terminal = startTerminal(app, { ACP_URL: `http://127.0.0.1:${proxy.port}/acp` }, sessionId)
+    await terminal.shows(/\/2 Reject/)
+    await terminal.shows(/live, running/)
+    proxy.target = 0
+    proxy.cut()
+    terminal.type('/2')
+    await terminal.shows(/sending no/)
+    await tab.getByRole('button', { name: 'Allow' }).click()
+    await tab.getByText('file3').waitFor()
+    proxy.target = app.port
+    await terminal.shows(/did not count.*file3/s)
+    terminal.type('/1')
+    await terminal.shows(/file3.*did not count/s)
+  })
+
+  test('does not call a turn failed when the user leaves it', async () => {
+    const terminal = startTerminal(await start(1))
+    terminal.type('say endless')
+    await terminal.shows(/endless1/)
+    terminal.detach()
+    expect(await terminal.exited).toBe(0)
+    expect(terminal.output()).toMatch(/detached.*"say endless" may still be running/s)
+    expect(terminal.output()).not.toMatch(/failed|interrupted/)
+  })
+
+  test('names a folder in which no conversation starts', async () => {
+    const terminal = startTerminal(await start(1), { ACP_CWD: '/no/such/folder' })
+    await terminal.shows(/new in \/no\/such\/folder: failed, spawn failed/)
+  })
+})
+
+describeGuidePage('React', (start) => {
+  async function openChat() {
+    const app = await start(1)
+    const page = await openReactPage(app, null)
+    const alerts: string[] = []
+    page.on('dialog', (dialog) => {
+      alerts.push(dialog.message())
+      void dialog.dismiss()
+    })
+    const status = () => page.getByRole('status').textContent()
+    await eventually(status).toContain('live')
+    return {
+      app,
+      page,
+      alerts,
+      status,
+      sessionId: (await status())?.split(':')[0] as string,
+      async ask(text: string) {
+        await page.getByRole('textbox').fill(text)
+        await page.getByRole('button', { name: 'Send' }).click()
+      },
+      async hideAndShow() {
+        await page.evaluate('render("hidden")')
+        await eventually(() => page.textContent('[role=status]')).toContain('closed')
+        await page.evaluate('render("visible")')
+      },
+    }
+  }
+
+  test('keeps its conversation while it is hidden, and starts another in another folder', async () => {
+    const { app, page, alerts, status, sessionId, ask, hideAndShow } = await openChat()
+    await ask('say endless')
+    await page.getByText('endless1').waitFor()
+    await hideAndShow()
+    await eventually(status).toBe(`${sessionId}: live, running`)
+    expect([await page.textContent('pre'), await page.inputValue('input'), alerts]).toEqual([
+      '\n> say endless\nendless1',
+      '',
+      [],
+    ])
+    await page.evaluate(`render('visible', ${JSON.stringify({ cwd: app.recipe })})`)
+    await eventually(status).toContain('live, idle')
+    await ask('write say moved')
+    await page.getByText('moved3').waitFor()
+    expect(existsSync(join(app.recipe, 'moved.txt'))).toBe(true)
+  })
+
+  test('gives back a prompt that was not sent when it was hidden, and sends no spaces', async () => {
+    const { app, page, status, ask, hideAndShow } = await openChat()
+    await page.getByRole('textbox').fill('  ')
+    expect(await page.getByRole('button', { name: 'Send' }).isDisabled()).toBe(true)
+    app.goOffline()
+    await eventually(status).toContain('reconnecting')
+    await ask('say later')
+    await hideAndShow()
+    await eventually(() => page.inputValue('input')).toBe('say later')
+  })
+
+  test('attaches to its conversation again after the session has closed', async () => {
+    const { page, status, sessionId, ask } = await openChat()
+    await ask('say first')
+    await eventually(status).toContain('end_turn')
+    await ask('exit')
+    await page.getByRole('button', { name: 'Reconnect' }).click()
+    await eventually(status).toContain(`${sessionId}: live`)
+    expect(await page.textContent('pre')).toContain('first3')
+  })
+})
+
 describeGuidePage('React and the terminal', (start) => {
   test('share a turn and its approval, and a late answer approves nothing else', async () => {
     const app = await start(1)
     const exists = (name: string) => existsSync(join(app.cwd, `${name}.txt`))
-    const terminal = await startTerminal(app)
+    const terminal = startTerminal(app)
     const sessionId = await terminal.shows(/\[(\S+): live/)
     const recipePage = await app.openTab(`${app.url}?session=${sessionId}`)
     await recipePage.getByLabel('Mode').selectOption('default')
@@ -88,7 +224,7 @@ describeGuidePage('React and the terminal', (start) => {
       const { headers } = await fetch(app.url + path, { redirect: 'manual' })
       expect(headers.getSetCookie()).toEqual([])
     }
-    const terminal = await startTerminal(app, 'token')
+    const terminal = startTerminal(app, { ACP_TOKEN: 'token' })
     await terminal.shows(/closed, .*401/)
     expect(await terminal.exited).toBe(1)
   })
