@@ -1,4 +1,5 @@
 /** An ACP agent over stdio, written with the official SDK. It speaks protocol versions 1 and 2, or only version 1 with `--v1`. */
+import { statSync } from 'node:fs'
 import { Readable, Writable } from 'node:stream'
 import * as v1 from '@agentclientprotocol/sdk'
 import * as v2 from '@agentclientprotocol/sdk/experimental/v2'
@@ -10,6 +11,8 @@ const INFO = { name: 'acp-bridge-example', title: 'the example agent', version: 
 const sessions = new Map()
 
 function createSession({ params: { cwd } }) {
+  if (!statSync(cwd, { throwIfNoEntry: false })?.isDirectory())
+    throw v1.RequestError.invalidParams({ cwd }, `the folder ${cwd} does not exist`)
   const sessionId = crypto.randomUUID()
   sessions.set(sessionId, { cwd, turn: undefined, queue: Promise.resolve(), history: [], state: 'idle' })
   return { sessionId }

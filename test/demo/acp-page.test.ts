@@ -137,10 +137,13 @@ describeInBrowser('the page of the ACP example', () => {
       await waitFor('.choices')
       await page.click('#stop')
       await page.locator('.result', { hasText: 'cancelled' }).waitFor(PATIENCE)
+      expect(await page.textContent('.tool .card-head span')).toBe('unfinished')
       await ask('Second')
+      await waitFor('.choices')
       await allow()
       await waitForWords('“Second”')
       expect(await page.textContent('.permission .card-head span')).toBe('no longer needed')
+      expect(await page.textContent('.tool .card-head span')).toBe('unfinished')
     },
   )
 
@@ -188,6 +191,92 @@ describeInBrowser('the page of the ACP example', () => {
       expect([await messagesOf(page), secondFaults]).toEqual([[], []])
     },
   )
+
+  it('says that it is reconnecting while it is offline, and once its server has stopped', async () => {
+    await open()
+    const state = () => expect.poll(() => page.textContent('#state-name'), PATIENCE)
+    await state().toBe('Connected')
+    await page.context().setOffline(true)
+    await state().toBe('Reconnecting')
+    await page.context().setOffline(false)
+    await state().toBe('Connected')
+    await served?.stop()
+    await state().toBe('Reconnecting')
+  })
+
+  it('keeps its own conversation across a reload after another tab has started one', async () => {
+    await open()
+    await ask('Mine')
+    await waitFor('.choices')
+    await page.click('#stop')
+    const [second] = await Promise.all([page.context().waitForEvent('page'), page.click('#second')])
+    await second.locator('.user').waitFor(PATIENCE)
+    await Promise.all([second.waitForEvent('load'), second.click('#new')])
+    for (const tab of [page, second]) {
+      await tab.reload()
+      await tab.locator('#send:enabled').waitFor(PATIENCE)
+    }
+    const prompts = (tab: Page) => tab.locator('.user').allTextContents()
+    expect([await prompts(page), await prompts(second)]).toEqual([['Mine'], []])
+  })
+
+  it.each(VERSIONS)(
+    'shows a waiting prompt, and keeps its text across a reload (version $version)',
+    async ({ flags }) => {
+      await open(flags)
+      await ready()
+      await disconnect()
+      await ask('<b>Later</b>')
+      expect(await page.textContent('.waiting')).toBe('<b>Later</b>Waiting…')
+      await expectReadable(page, 'waiting')
+      await page.reload()
+      await reconnect()
+      await page.reload()
+      await ready()
+      expect(await page.inputValue('#prompt')).toBe('<b>Later</b>')
+
+      await page.dblclick('#send')
+      await waitFor('.choices')
+      expect(await page.locator('.waiting').count()).toBe(0)
+      await page.reload()
+      await allow()
+      await waitFor('[data-complete="true"]')
+      expect([await page.inputValue('#prompt'), await page.locator('.user').count()]).toEqual(['', 1])
+    },
+  )
+
+  it.each(VERSIONS)(
+    'does not show an answer that came second as chosen (version $version)',
+    async ({ flags }) => {
+      await open(flags)
+      await ask('May you?')
+      await waitFor('.choices')
+      const second = await page.context().newPage()
+      await second.goto(page.url())
+      await disconnect()
+      await allow()
+      await second.getByRole('button', { name: 'Reject' }).click(PATIENCE)
+      await second.locator('[data-complete="true"]').waitFor(PATIENCE)
+      await reconnect()
+      await waitFor('[data-complete="true"]')
+      const status = (tab: Page) => tab.textContent('.permission .card-head span')
+      expect([await status(page), await status(second)]).toEqual([
+        'your answer came too late',
+        'you chose: Reject',
+      ])
+    },
+  )
+
+  it.each(VERSIONS)('names a folder that does not exist (version $version)', async ({ flags }) => {
+    await open(flags)
+    await ready()
+    await page.route('**/agent', (route) =>
+      route.fulfill({ json: { name: 'agent', cwd: '/no/such/folder' } }),
+    )
+    await page.goto(`${served?.url}/?session=`)
+    await page.locator('#turns .error', { hasText: '/no/such/folder does not exist' }).waitFor(PATIENCE)
+    expect(await page.textContent('#state-name')).toBe('No conversation')
+  })
 
   it('says in one line that there is no such agent, and starts again when asked', async () => {
     await open(['no-such-agent'])

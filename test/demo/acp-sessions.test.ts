@@ -78,6 +78,36 @@ describeInBrowser('the page with ten sessions', () => {
     }
   })
 
+  it('starts no turn for spaces, and one in each session for a double click', async () => {
+    gate.allow(Infinity)
+    const page = await open()
+    for (const text of ['  ', 'Once']) {
+      await page.fill('#prompt', text)
+      await page.dblclick('#send')
+    }
+    for (let session = 0; session < 10; session++) await allow(page, session)
+    await waitForWords(page, '12.', 10)
+    await page.locator('#send:enabled').waitFor(PATIENCE)
+    expect(await page.locator('.user').allTextContents()).toEqual(Array(10).fill('Once'))
+  })
+
+  it('shows a prompt that waits for the server, and keeps its text across a reload', async () => {
+    const page = await open()
+    // The browser reports each attempt to reconnect.
+    faults = faultsOf(page, (text) => text.includes('WebSocket'))
+    await context.setOffline(true)
+    await page.locator('#state', { hasText: 'Reconnecting' }).waitFor(PATIENCE)
+    await page.fill('#prompt', 'Later')
+    await page.click('#send')
+    expect(await page.locator('.waiting').allTextContents()).toEqual(Array(10).fill('LaterWaiting…'))
+    await context.setOffline(false)
+    await expect.poll(() => page.locator('.user').count(), PATIENCE).toBe(10)
+    expect(await page.locator('.waiting').count()).toBe(0)
+    await page.reload()
+    await page.locator('#send:enabled').waitFor(PATIENCE)
+    expect(await page.inputValue('#prompt')).toBe('Later')
+  })
+
   it('fits every window width and has readable contrast in both color schemes', async () => {
     const page = await open()
     await page.click('#send')

@@ -16,13 +16,19 @@ export function attach(stream, transcript, { cwd, sessionId, onChange, ...handle
   const app = createApp({
     ...handlers,
     onNotification(method, params) {
+      if (method === '_resumable_bus/answer_ignored') transcript.showIgnored(params.requestId)
       // A subagent has a session of its own, which these pages do not show.
       if (method === 'session/update' && params.sessionId === session.state.sessionId)
         transcript.update(params.update)
     },
-    onRequest(method, params, signal) {
+    onRequest(method, params, signal, id) {
       if (method !== 'session/request_permission') return undefined
-      return transcript.askPermission(params.title ?? params.toolCall?.title ?? '', params.options, signal)
+      return transcript.askPermission(
+        id,
+        params.title ?? params.toolCall?.title ?? '',
+        params.options,
+        signal,
+      )
     },
   })
   const session = attachSession(app, stream, {
@@ -39,18 +45,23 @@ export function attach(stream, transcript, { cwd, sessionId, onChange, ...handle
         return
       }
       transcript.showLoading(state.status === 'loading')
-      transcript.showNotice(...noticeOf(state, session.open))
+      if (state.status !== 'loading' && state.turn.state !== 'running') transcript.abandonCalls()
+      transcript.showNotice(...noticeOf(state, cwd, session.open))
       onChange(state)
     },
   })
   return session
 }
 
-function noticeOf({ status, error, turn, isIncomplete }, act) {
+function noticeOf({ status, sessionId, error, turn, isIncomplete }, cwd, act) {
   if (status === 'moved')
     return ['This conversation has moved.', error.message, { name: 'Continue here', act }]
-  if (status === 'failed')
-    return ['The conversation could not be opened.', error.message, { name: 'Retry', act }]
+  if (status === 'failed') {
+    const title = sessionId
+      ? 'The conversation could not be opened.'
+      : `No conversation could be started in ${cwd}.`
+    return [title, error.message, { name: 'Retry', act }]
+  }
   if (status === 'closed') return []
   if (turn.error) return ['The last turn failed.', turn.error.message]
   if (turn.state === 'interrupted') return ['The last turn may have been interrupted.', '']

@@ -5,8 +5,8 @@ const METHOD_NOT_FOUND = { code: -32601, message: 'Method not found' }
 /**
  * @param {object} handlers
  * @param {(method: string, params: object) => void} handlers.onNotification
- * @param {(method: string, params: object, signal: AbortSignal) => unknown} handlers.onRequest Returns the result or a promise
- * of it, or undefined for an unknown method. The signal aborts when the request is canceled or the connection ends.
+ * @param {(method: string, params: object, signal: AbortSignal, id: unknown) => unknown} handlers.onRequest Returns the
+ * result or a promise of it, or undefined for an unknown method. The signal aborts when the request is canceled or the connection ends.
  * @param {(message: object) => void} [handlers.onHandled] Called after either of them.
  * @param {(result: object) => void} [handlers.onInitialized] Called with the result of `initialize`.
  */
@@ -29,7 +29,7 @@ function connect({ readable, writable }, { onNotification, onRequest, onHandled,
   async function respond({ id, method, params }) {
     const controller = new AbortController()
     incoming.set(id, controller)
-    const result = await onRequest(method, params, controller.signal)
+    const result = await onRequest(method, params, controller.signal, id)
     incoming.delete(id)
     if (!life.signal.aborted)
       await send(result === undefined ? { id, error: METHOD_NOT_FOUND } : { id, result })

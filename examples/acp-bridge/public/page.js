@@ -1,11 +1,12 @@
 /**
- * The page: opens the last conversation or a new one, sends prompts, and shows what the agent does.
+ * The page: opens its conversation or a new one, sends prompts, and shows what the agent does.
  *
  * Every client needs what `start` does. The code about disconnects and replays only displays them: the stream of
  * `createAcpHttpStream` recovers by itself.
  */
 import { createAcpHttpStream } from '/dist/acp.js'
 import { attach } from './client.js'
+import { keepDraft } from './draft.js'
 import { createLog } from './log.js'
 import { createReceived } from './received.js'
 import { counted, number, seconds, write } from './text.js'
@@ -22,11 +23,11 @@ const fetchJson = async (path, init) => (await fetch(path, { ...init, headers })
 const log = createLog(elements.happened)
 const received = createReceived()
 const transcript = createTranscript(elements.turns, received.isInReplay)
+const draft = keepDraft(elements.prompt)
 
 let cwd
 let session
 let isWorking = false
-let isDisconnected = false
 /** Why the connection has ended, if it has. */
 let failure
 let disconnects = 0
@@ -37,20 +38,20 @@ async function start() {
   cwd = agent.cwd
   write(elements.source, `Agent: ${agent.name}`)
   const stream = createAcpHttpStream(new URL('acp', location.href), {
-    // All tabs share `localStorage`, and with it the last session. With `sessionStorage`, each tab has its own.
+    // All tabs share `localStorage`, so one without a session in its address opens the last one.
     state: localStorage,
     headers,
     fetch: createWatchedFetch(networkListener),
     retryMs: 500,
     maxRetryMs: 2000,
     onRetry({ attempt, delayMs }) {
-      if (isDisconnected)
+      if (session?.state.isReconnecting)
         write(elements['state-text'], `Retrying in ${seconds(delayMs)} (attempt ${attempt + 1}).`)
     },
   })
   session = attach(stream, transcript, {
     cwd,
-    sessionId: stream.sessions.at(-1),
+    sessionId: new URLSearchParams(location.search).get('session') ?? stream.sessions.at(-1),
     onChange,
     onHandled,
     onInitialized: ({ protocolVersion }) =>
@@ -58,7 +59,12 @@ async function start() {
   })
 }
 
-function onChange({ status, turn, error }) {
+const addressOf = (sessionId) => `?${new URLSearchParams({ session: sessionId })}`
+
+function onChange({ status, sessionId, turn, error }) {
+  if (sessionId !== undefined && addressOf(sessionId) !== location.search)
+    history.replaceState(null, '', addressOf(sessionId))
+  elements.second.href = location.href
   const wasWorking = isWorking
   isWorking = turn.state === 'running'
   showState()
@@ -119,13 +125,10 @@ const networkListener = {
     log.add({ kind, title: name, text: `${result}${resumed}` })
   },
   onDisconnect() {
-    isDisconnected = true
     transcript.addMark('disconnect', 'warning', 'disconnected here')
     log.add({ kind: 'warning', title: 'The stream was interrupted', text: '' })
-    showState()
   },
   onReplay() {
-    isDisconnected = false
     received.replayStarted()
     transcript.addMark('replay', 'replay', 'reconnected, replayed:')
     showState()
@@ -145,10 +148,11 @@ function showCaughtUp() {
 
 function currentState() {
   if (failure !== undefined) return ['evicted', 'No agent', failure]
+  if (session?.state.isReconnecting) return ['lost', 'Reconnecting', 'The server cannot be reached.']
   if (session === undefined || session.state.status === 'loading')
     return ['connecting', 'Starting', 'Opening the conversation.']
-  if (isDisconnected)
-    return ['lost', 'Disconnected', 'The agent keeps running, and the bridge retains its output.']
+  if (session.state.status !== 'live')
+    return ['evicted', 'No conversation', session.state.error?.message ?? '']
   if (received.isInReplay()) return ['replaying', 'Replaying', 'Missed messages come first, each once.']
   return ['live', 'Connected', isWorking ? 'The agent is working.' : 'Ready for a prompt.']
 }
@@ -159,29 +163,37 @@ function showState() {
   write(elements['state-name'], name)
   write(elements['state-text'], text)
   const isUsable = session?.state.status === 'live' && failure === undefined
+  const isDisconnected = state === 'lost'
   elements.disconnect.disabled = !isUsable || isDisconnected
   elements.stop.disabled = !isUsable || !isWorking
-  elements.send.disabled = !isUsable || isWorking
+  elements.send.disabled = !isUsable || isWorking || draft.isWaiting
   elements.new.disabled = !isUsable || isWorking || isDisconnected
 }
 
 elements.disconnect.addEventListener('click', disconnect)
 elements.stop.addEventListener('click', () => session.stop())
-// The new session becomes the last one, which the reloaded page opens.
 elements.new.addEventListener('click', () =>
-  session.agent.request('session/new', { cwd, mcpServers: [] }).then(() => location.reload(), end),
+  session.agent
+    .request('session/new', { cwd, mcpServers: [] })
+    .then(({ sessionId }) => location.assign(addressOf(sessionId)), end),
 )
-elements.ask.addEventListener('submit', (event) => {
+elements.ask.addEventListener('submit', async (event) => {
   event.preventDefault()
   const text = elements.prompt.value.trim()
   if (text === '' || elements.send.disabled) return
   elements.prompt.value = ''
-  session.prompt(text).catch(({ message }) => {
-    elements.prompt.value ||= text
+  draft.setWaiting(text)
+  const turn = session.prompt(text).catch(({ message }) => {
+    elements.prompt.value = [text, elements.prompt.value].filter(Boolean).join('\n')
+    draft.setWaiting('')
     // Otherwise, the state shows the cause.
     if (session.state.status === 'live' && !session.state.turn.error)
       transcript.addError('The prompt failed.', message)
   })
+  showState()
+  await transcript.showWaiting(text, turn)
+  draft.setWaiting('')
+  showState()
 })
 elements.prompt.addEventListener('keydown', (event) => {
   if (event.key !== 'Enter' || event.shiftKey || event.isComposing) return

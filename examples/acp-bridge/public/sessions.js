@@ -5,6 +5,7 @@
  */
 import { createAcpWebSocketStream } from '/dist/acp.js'
 import { attach } from './client.js'
+import { keepDraft } from './draft.js'
 import { createTranscript } from './transcript.js'
 
 const COUNT = 10
@@ -15,6 +16,10 @@ const elements = Object.fromEntries(
 const ids = location.hash.slice(1).split(',').map(decodeURIComponent)
 const panes = []
 let version
+/** The last prompt has not ended in all sessions. */
+let isAsking = false
+
+keepDraft(elements.prompt)
 
 function addPane(cwd, sessionId) {
   const article = elements.session.content.cloneNode(true).firstElementChild
@@ -39,23 +44,35 @@ function showState() {
   const states = panes.map(({ session }) => session.state)
   const closed = states.find(({ status }) => status === 'closed')
   const isLoading = states.some(({ status }) => status === 'loading')
-  elements.send.disabled = isLoading || closed !== undefined
+  elements.send.disabled = isLoading || closed !== undefined || isAsking
   if (closed) elements.state.textContent = closed.error.message
   else if (states.some(({ isReconnecting }) => isReconnecting)) elements.state.textContent = 'Reconnecting'
   else if (!isLoading) elements.state.textContent = `Connected, ACP version ${version}`
-  if (elements.send.disabled) return
+  if (isLoading || closed) return
   const hash = `#${states.map(({ sessionId = '' }) => encodeURIComponent(sessionId)).join(',')}`
   if (hash !== location.hash) history.replaceState(null, '', hash)
   elements.second.href = location.href
 }
 
-elements.ask.addEventListener('submit', (event) => {
+// The text stays in the input, so the second click of a double click would send it again.
+elements.send.addEventListener('click', (event) => event.detail > 1 && event.preventDefault())
+elements.ask.addEventListener('submit', async (event) => {
   event.preventDefault()
-  for (const { session, transcript } of panes) {
-    session
-      .prompt(elements.prompt.value)
-      .catch(({ message }) => transcript.addError('The prompt failed.', message))
-  }
+  const text = elements.prompt.value.trim()
+  if (text === '') return
+  isAsking = true
+  showState()
+  await Promise.all(
+    panes.map(({ session, transcript }) => {
+      const turn = session
+        .prompt(text)
+        .catch(({ message }) => transcript.addError('The prompt failed.', message))
+      void transcript.showWaiting(text, turn)
+      return turn
+    }),
+  )
+  isAsking = false
+  showState()
 })
 
 try {

@@ -22,6 +22,12 @@ export function createTranscript(root, isReplayed = () => false) {
   let lastMessage
   /** The cards of the pending permission requests. */
   const permissions = new Set()
+  /** The cards of the requests that the user has answered, by ID. */
+  const answered = new Map()
+  /** The cards of the calls that are pending or in progress. */
+  const openCalls = new Set()
+  /** The prompt that the conversation does not show yet. */
+  let waiting
   let isFollowing = true
   /** Runs while a history arrives. */
   let revealTimer
@@ -45,9 +51,9 @@ export function createTranscript(root, isReplayed = () => false) {
     })
   }
 
-  /** Pending permission requests stay at the end. */
+  /** Pending permission requests and a waiting prompt stay at the end. */
   const insert = (node) => {
-    root.insertBefore(node, permissions.values().next().value ?? null)
+    root.insertBefore(node, permissions.values().next().value ?? waiting?.root ?? null)
     follow()
   }
 
@@ -68,7 +74,10 @@ export function createTranscript(root, isReplayed = () => false) {
   const messageOf = (kind, id) => {
     const create = () => {
       lastMessage = add({ kind, root: element('p', kind), text: '' })
-      if (kind === 'user') isFollowing = true
+      if (kind === 'user') {
+        isFollowing = true
+        abandonCalls()
+      }
       return lastMessage
     }
     if (id) return itemOf(`${kind} ${id}`, create)
@@ -90,6 +99,16 @@ export function createTranscript(root, isReplayed = () => false) {
       message.text = ''
       for (const block of content ?? []) appendBlock(message, block)
     }
+    if (kind === 'user' && waiting && countPrompts(waiting.text) > waiting.earlier) waiting.end()
+  }
+
+  const countPrompts = (text) =>
+    [...items.values()].filter((item) => item.kind === 'user' && item.text === text).length
+
+  /** An agent need not update the calls of a turn that was stopped. In a history, only the next prompt shows that the turn is over. */
+  const abandonCalls = () => {
+    for (const card of openCalls) card.setStatus('unfinished')
+    openCalls.clear()
   }
 
   const updateTool = (isChunk, { toolCallId, title, status, content }) => {
@@ -98,6 +117,8 @@ export function createTranscript(root, isReplayed = () => false) {
     if (isReplayed()) card.root.classList.add('replayed')
     if (title !== undefined) card.title.textContent = printable(title ?? '')
     if (status !== undefined) card.setStatus(status ?? 'pending')
+    if (['pending', 'in_progress', undefined].includes(card.root.dataset.status)) openCalls.add(card)
+    else openCalls.delete(card)
     if (isChunk) card.body.append(render(content))
     else if (content !== undefined) card.body.replaceChildren(...(content ?? []).map(render))
   }
@@ -120,6 +141,26 @@ export function createTranscript(root, isReplayed = () => false) {
   }
 
   return {
+    abandonCalls,
+
+    /** Shows a prompt as waiting, until the conversation has it or `turn` settles. Resolves then. One prompt can wait at a time. */
+    showWaiting(text, turn) {
+      const bubble = element('p', 'waiting', printable(text))
+      bubble.append(element('small', '', 'Waiting…'))
+      root.append(bubble)
+      isFollowing = true
+      follow()
+      return new Promise((resolve) => {
+        const end = () => {
+          bubble.remove()
+          if (waiting?.root === bubble) waiting = undefined
+          resolve()
+        }
+        waiting = { root: bubble, text, earlier: countPrompts(text), end }
+        turn.then(end, end)
+      })
+    },
+
     /** Shows a history in batches while it arrives, or the browser would lay it out again every few messages. */
     showLoading(isLoading) {
       if (isLoading) revealTimer ??= setInterval(reveal, HISTORY_BATCH_MS)
@@ -145,11 +186,11 @@ export function createTranscript(root, isReplayed = () => false) {
       return responses.map(({ text }) => text).join('')
     },
 
-    /** Keeps the notice, and pending permission requests, which the client delivers only once. */
+    /** Keeps the notice, a waiting prompt, and pending permission requests, which the client delivers only once. */
     clear() {
-      items.clear()
+      for (const each of [items, answered, openCalls]) each.clear()
       lastMessage = undefined
-      root.replaceChildren(...(notice ? [notice] : []), ...permissions)
+      root.replaceChildren(...(notice ? [notice] : []), ...permissions, ...(waiting ? [waiting.root] : []))
     },
 
     update(update) {
@@ -165,7 +206,7 @@ export function createTranscript(root, isReplayed = () => false) {
     },
 
     /** Resolves with the user's choice. `signal` aborts at Stop, or if another tab responds. */
-    askPermission(title, options, signal) {
+    askPermission(id, title, options, signal) {
       const card = createCard('permission')
       if (isReplayed()) card.root.classList.add('replayed')
       card.title.textContent = `Allow this action? ${printable(title)}`
@@ -173,11 +214,12 @@ export function createTranscript(root, isReplayed = () => false) {
       const choices = element('div', 'choices')
       card.body.append(choices)
       lastMessage = undefined
-      root.append(card.root)
+      root.insertBefore(card.root, waiting?.root ?? null)
       follow()
       return new Promise((resolve) => {
         const settle = (outcome, status) => {
           if (!permissions.delete(card.root)) return
+          if (outcome.outcome === 'selected') answered.set(id, card)
           choices.remove()
           card.setStatus(status)
           resolve({ outcome })
@@ -190,6 +232,10 @@ export function createTranscript(root, isReplayed = () => false) {
           )
         }
       })
+    },
+
+    showIgnored(id) {
+      answered.get(id)?.setStatus('your answer came too late')
     },
 
     /** A label within the last message, or between two items. */
