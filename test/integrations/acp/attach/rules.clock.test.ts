@@ -46,6 +46,19 @@ async function afterTurn(setup: Setup, options?: DeploymentOptions) {
 }
 
 describe.each(SETUPS)('in version $version over $transport', (setup) => {
+  test('only a tab whose answer came second is told that it was ignored', async () => {
+    const { agent, attach, tab } = await inTurn(setup)
+    const [late, silent] = [await attach({ sessionId: SESSION }), await attach({ sessionId: SESSION })]
+    agent.requestPermission()
+    await flush()
+    late.network.goOffline()
+    for (const { dialogs } of [late, tab]) dialogs[0]?.approve()
+    await flush()
+    late.network.goOnline()
+    await passSeconds(3)
+    expect([tab, late, silent].map(({ ignoredAnswers }) => ignoredAnswers)).toEqual([0, 1, 0])
+  })
+
   describe('prompt', () => {
     test('resolves at the end of its turn, when each view has the prompt and the reply once', async () => {
       const { agent, attach, tab, outcome } = await inTurn(setup)
