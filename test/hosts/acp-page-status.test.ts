@@ -17,7 +17,7 @@ const reply = (word: string) => [`say ${word}`, `${word}1 ${word}2 ${word}3`]
 async function linkOf(tab: Page) {
   let isUp = true
   let cut = async () => {}
-  await tab.routeWebSocket('**/acp', (socket) => {
+  await tab.routeWebSocket('**/acp', async (socket) => {
     if (!isUp) return socket.close({ code: 3000 })
     const server = socket.connectToServer()
     cut = () => server.close({ code: 3000 })
@@ -51,6 +51,7 @@ describeGuidePage('status', (start) => {
       await link.down()
       await send(tab, 'say endless')
       await waitingIn(tab).toEqual(['say endlessWaiting…'])
+      await statusOf(tab).not.toContain('Working')
       await expectReadable(tab, 'waiting')
       link.up()
       await tab.getByText('endless1').waitFor()
