@@ -46,6 +46,23 @@ describeGuidePage('status', (start) => {
       return { app, tab, link }
     }
 
+    test('a page whose login has ended says so, also after a reload, and keeps the prompt', async () => {
+      const app = await start(version)
+      const tab = await app.openTab()
+      await send(tab, 'say first')
+      await statusOf(tab).toBe('Done.')
+      app.goOffline()
+      await statusOf(tab).toContain('Reconnecting')
+      await send(tab, 'say second')
+      await app.context.clearCookies()
+      app.goOnline()
+      await statusOf(tab).toContain('Your login has ended.')
+      await inputOf(tab).toBe('say second')
+      await tab.reload()
+      await statusOf(tab).toContain('Your login has ended.')
+      await inputOf(tab).toBe('say second')
+    })
+
     test('a prompt that waits for the network is visible until the conversation has it', async () => {
       const { tab, link } = await afterOneTurn()
       await link.down()
