@@ -174,6 +174,32 @@ describeGuidePage('React', (start) => {
     await eventually(() => page.inputValue('input')).toBe('say later')
   })
 
+  test('still shows its conversation if it returns while offline', async () => {
+    const { app, page, status, ask, hideAndShow } = await openChat()
+    await ask('say first')
+    await eventually(status).toContain('end_turn')
+    app.goOffline()
+    await hideAndShow()
+    await eventually(status).toContain('failed to open')
+    const text = await page.textContent('pre')
+    expect(text).toContain('first3')
+    app.goOnline()
+    await page.getByRole('button', { name: 'Reconnect' }).click()
+    await eventually(status).toContain('live')
+    expect(await page.textContent('pre')).toBe(text)
+  })
+
+  test('does not offer a running prompt again when the login ends', async () => {
+    const { app, page, status, ask, alerts } = await openChat()
+    await ask('say endless')
+    await page.getByText('endless1').waitFor()
+    await app.context.clearCookies()
+    app.goOffline()
+    app.goOnline()
+    await eventually(status).toMatch(/closed, .*401/)
+    expect([await page.inputValue('input'), alerts]).toEqual(['', []])
+  })
+
   test('attaches to its conversation again after the session has closed', async () => {
     const { page, status, sessionId, ask } = await openChat()
     await ask('say first')

@@ -46,7 +46,7 @@ export function explainHttpError(error: unknown): unknown {
   if (status === 401) {
     return new AcpClientError(
       'unauthorized',
-      `the server requires valid credentials (401): see \`headers\``,
+      'the server requires valid credentials (401): log in, or check `headers`',
       error,
     )
   }
