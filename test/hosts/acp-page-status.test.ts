@@ -100,6 +100,16 @@ describeGuidePage('status', (start) => {
       await inputOf(tab).toBe('say <b>\nand more')
     })
 
+    test("a draft is dropped with a conversation that is gone, which may be another user's", async () => {
+      const { app, tab } = await afterOneTurn()
+      await tab.evaluate(() => sessionStorage.setItem('draft other', '{ "draft": "secret", "prompts": [] }'))
+      await tab.goto(`${app.url}?session=other`)
+      await statusOf(tab).toContain('cannot find it')
+      await tab.getByLabel('Mode').waitFor()
+      await inputOf(tab).toBe('')
+      expect(await tab.evaluate(() => JSON.stringify(sessionStorage))).not.toContain('secret')
+    })
+
     test('a logout forgets a waiting prompt', async () => {
       const { tab, link } = await afterOneTurn()
       await link.down()
@@ -173,6 +183,8 @@ describeGuidePage('status', (start) => {
     await waitingIn(tab).toEqual(['say nextWaiting…'])
     await tab.reload()
     await inputOf(tab).toBe('say next')
+    await click(tab, 'Send')
+    expect(await tab.getByLabel('Prompt').inputValue()).toBe('say next')
     await click(tab, 'Allow')
     await tab.getByText('next3').waitFor()
     await inputOf(tab).toBe('')

@@ -76,7 +76,7 @@ export function createTranscript(root, isReplayed = () => false) {
       lastMessage = add({ kind, root: element('p', kind), text: '' })
       if (kind === 'user') {
         isFollowing = true
-        abandonCalls()
+        if (revealTimer) abandonCalls()
       }
       return lastMessage
     }

@@ -24,6 +24,9 @@ let restored: Prompt[] = []
 /** In `storage`. Undefined after a logout. */
 let key: string | undefined
 let isLive = false
+let isIdle = false
+/** The input has what an earlier page saved, and that conversation has not opened yet. */
+let isUnclaimed = false
 
 const keyOf = (sessionId = '') => `draft ${sessionId}`
 const joined = (...texts: string[]) => texts.filter(Boolean).join('\n')
@@ -35,11 +38,13 @@ export function offerForm(sessionId: string | undefined, ask: (text: string) => 
   const { draft, prompts }: Saved = JSON.parse(storage.getItem(key) ?? '{ "draft": "", "prompts": [] }')
   restored = prompts
   input.value = joined(textOf(restored), draft)
+  isUnclaimed = input.value !== ''
   refreshPrompts()
 
   form.onsubmit = async (event) => {
     event.preventDefault()
-    if (!input.value.trim()) return
+    // The bridge may still have a restored prompt, waiting for the running turn.
+    if (!input.value.trim() || (restored.length > 0 && !isIdle)) return
     const prompt = { text: input.value }
     const entry = add(waitingList, 'p', { className: 'waiting', textContent: prompt.text })
     add(entry, 'small', { textContent: 'Waiting…' })
@@ -74,13 +79,22 @@ input.onkeydown = (event) => {
   send.click()
 }
 
-export function followState({ sessionId, status }: AttachedState) {
+export function followState({ sessionId, status, turn }: AttachedState) {
   isLive = status === 'live'
+  isIdle = isLive && turn.state !== 'running'
+  isUnclaimed &&= !isLive
   if (key && sessionId && key !== keyOf(sessionId)) {
     storage.removeItem(key)
     key = keyOf(sessionId)
   }
   refreshPrompts()
+}
+
+/** The saved text of a conversation that is gone may be that of the tab's previous user. */
+export function dropSavedText() {
+  if (!isUnclaimed) return
+  restored = []
+  input.value = ''
 }
 
 /** Call this when the user's messages have changed. */

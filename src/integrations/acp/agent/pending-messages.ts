@@ -11,6 +11,9 @@ import { isRequest, type Message } from '../messages.ts'
 /** What each holder has beside the shared limit, so that large messages never lock out a Stop, a load or a short prompt. */
 const ALLOWANCE_BYTES = 65_536
 
+/** An agent that has read everything gets a response of this weight in any case, or stalled agents could hold up its turn and its Stop. */
+const MODEST_BYTES = 2 ** 20
+
 /** One message counts for at most this share of the limit, so the largest that `maxBodyBytes` allows fits beside some others. */
 const MAX_SHARE = 7 / 8
 
@@ -39,6 +42,10 @@ function setWeight(message: Message, bytes: number): void {
 /** Why a message does not fit. Short enough for the reason of a WebSocket's close. */
 export function pendingLimitText(): string {
   return `pending messages exceed ${sharedLimit()} bytes, the limit for the server's heap: try again later`
+}
+
+export function isModest(message: Message): boolean {
+  return weightOf(message) <= MODEST_BYTES
 }
 
 /** The messages that one agent or socket holds. */

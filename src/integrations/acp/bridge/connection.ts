@@ -17,6 +17,7 @@ import { createError } from '../../../util/errors.ts'
 import { after, now } from '../../../util/timer.ts'
 import type { Agent } from '../agent/agent.ts'
 import type { ClientConnection } from '../agent/client-connection.ts'
+import { isModest } from '../agent/pending-messages.ts'
 import type { AcpDiagnostic, ConnectionEnd } from '../diagnostics.ts'
 import { isRequest, isResponse, keyOf, type Message, sessionInResult } from '../messages.ts'
 import { type MethodRule, ruleOf } from '../protocol.ts'
@@ -239,9 +240,11 @@ export abstract class Connection implements ClientConnection {
   protected admit(message: Message, sessionId: string | undefined): Rejection | undefined {
     const { maxPendingRequests } = this.context.settings.limits
     if (this.#hasEnded) return 'agent_gone'
-    if (this.#agent.backlog >= maxPendingRequests) return 'backlog_full'
+    const { backlog, pending } = this.#agent
+    if (backlog >= maxPendingRequests) return 'backlog_full'
     // A response or notification can wait until the agents have read the others. A request gets an error from the agent's side.
-    if (!isRequest(message) && !this.#agent.pending.hasRoomFor(message)) return 'memory_full'
+    const mayWait = !isRequest(message) && (backlog > 0 || !isModest(message))
+    if (mayWait && !pending.hasRoomFor(message)) return 'memory_full'
     // The agent chose the ID of a response.
     if (isResponse(message)) return undefined
     if (this.isTooLong(sessionId) || this.isTooLong(message.id)) return 'id_too_long'

@@ -59,6 +59,30 @@ describe.each(SETUPS)('in version $version over $transport', (setup) => {
     expect([tab, late, silent].map(({ ignoredAnswers }) => ignoredAnswers)).toEqual([0, 1, 0])
   })
 
+  test('so is a tab whose answer waited beyond the grace period', async () => {
+    const { agent, attach, tab } = await inTurn(setup, { sessionGraceMs: 1000, connectionGraceMs: 1000 })
+    const late = await attach({ sessionId: SESSION })
+    agent.requestPermission()
+    await flush()
+    late.network.goOffline()
+    for (const { dialogs } of [late, tab]) dialogs[0]?.approve()
+    await passSeconds(5)
+    late.network.goOnline()
+    await passSeconds(3)
+    expect([tab.ignoredAnswers, late.ignoredAnswers]).toEqual([0, 1])
+  })
+
+  test('an answer still counts if the agent cancels its request afterward', async () => {
+    const { agent, tab } = await inTurn(setup)
+    const requestId = agent.requestPermission()
+    await flush()
+    tab.dialogs[0]?.approve()
+    await flush()
+    agent.send({ method: '$/cancel_request', params: { requestId } })
+    await flush()
+    expect([agent.responsesTo(requestId).length, tab.ignoredAnswers]).toEqual([1, 0])
+  })
+
   describe('prompt', () => {
     test('resolves at the end of its turn, when each view has the prompt and the reply once', async () => {
       const { agent, attach, tab, outcome } = await inTurn(setup)

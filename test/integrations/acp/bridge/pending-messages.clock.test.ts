@@ -131,11 +131,13 @@ describe('with agents that have stopped reading', () => {
     return { server: scene(options, () => new MockAgent({ write })), reads }
   }
 
-  test('a socket is paused before the limit, and closed at it', async () => {
+  test('a socket is paused before the limit, and closed at it unless its agent is waiting for a modest message', async () => {
     const { server, reads } = stalled()
     const sockets = []
+    let write = (_: string) => {}
     for (const _ of [1, 2, 3]) {
-      const { socket, write } = await rawSocket(server, JSON.stringify(INITIALIZE))
+      const { socket, ...client } = await rawSocket(server, JSON.stringify(INITIALIZE))
+      write = client.write
       sockets.push(Object.assign(socket, { pause: vi.fn(), resume: vi.fn(), close: vi.fn() }))
       write(notification)
       await flush()
@@ -143,8 +145,11 @@ describe('with agents that have stopped reading', () => {
     expect(sockets.map(({ pause, close }) => [pause.mock.calls.length, close.mock.calls])).toEqual([
       [0, []],
       [1, []],
-      [0, [[1013, expect.stringContaining('2097152 bytes')]]],
+      [1, []],
     ])
+    write(notification)
+    await flush()
+    expect(sockets[2]?.close.mock.calls).toEqual([[1013, expect.stringContaining('2097152 bytes')]])
     expect(sockets[1]?.resume).not.toHaveBeenCalled()
     reads[1]?.()
     await flush()
