@@ -1,7 +1,7 @@
 /** `position` and `lastDeliveredId` after each read, and the order of reads, wherever the frames come from. */
 
 import { describe, expect, it } from 'vitest'
-import type { Subscription } from '../../src/index.ts'
+import { EventBus, type Subscription } from '../../src/index.ts'
 import { busWith, observedBus, publish } from '../support/bus/bus.ts'
 import { complete, DONE, evicted, notationOf, range } from '../support/bus/frames.ts'
 import { framesOf, take } from '../support/bus/reading.ts'
@@ -98,4 +98,14 @@ it('a read that a filter has made is answered before a burst can fill the queue'
   subscription.tryNext()
   publish(bus, 4)
   expect([subscription.lastDeliveredId, subscription.queued, subscription.evicted]).toEqual([2, 4, false])
+})
+
+// Quadratic time would be minutes.
+it('the position takes constant time, although a warning waits in a long queue', () => {
+  const bus = new EventBus()
+  const reader = bus.subscribe({ maxQueued: 400_000 })
+  for (let n = 0; n < 300_000; n++) bus.publish({ type: 'a' })
+  let sum = 0
+  while (reader.tryNext()?.id) sum += reader.position
+  expect(sum).toBe((300_000 * 300_001) / 2)
 })
