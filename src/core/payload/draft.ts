@@ -17,10 +17,13 @@ export type Draft = { -readonly [Key in keyof BusEvent]: BusEvent[Key] }
 export type Rejection = Extract<Diagnostic, { type: 'event_rejected' }> & { readonly id?: undefined }
 
 /** The estimated memory of an event without its values, and of its encoding cache. */
-const ENVELOPE_BYTES = 192
+export const ENVELOPE_BYTES = 192
 
 /** A type must fit into the `event:` line of an event stream. */
 const VALID_TYPE = /^[^\r\n\0]+$/
+
+/** Bursts have one type, and checking it takes a tenth of a publish. */
+let lastValidType: string | undefined
 
 /**
  * Reads each key of the input once, and copies its plain data. With `measured` it makes the event's JSON, too, and refuses what JSON
@@ -57,8 +60,12 @@ function readInput(input: unknown, copier: Copier): Draft | Rejection {
   try {
     const { type, data } = input as Draft
     if (typeof input !== 'object') return rejection('invalid_input')
-    if (typeof type !== 'string' || !VALID_TYPE.test(type)) return rejection('invalid_type')
-    if (isReservedType(type)) return rejection('reserved_type', type)
+    if (typeof type !== 'string') return rejection('invalid_type')
+    if (type !== lastValidType) {
+      if (!VALID_TYPE.test(type)) return rejection('invalid_type')
+      if (isReservedType(type)) return rejection('reserved_type', type)
+      lastValidType = type
+    }
     eventType = type
     // The empty spread leaves room in the object for the stamp. Without that room, each retained event takes 32 bytes more.
     const draft: Draft = { id: 0, v: EVENT_SCHEMA_VERSION, type, data, ...NO_KEYS }
