@@ -34,6 +34,8 @@ export class BusMemory implements Holder {
   usedAt: number | undefined
   /** False if the user has chosen a byte limit that takes the place of the budget for the ring. */
   coversRing = true
+  /** False if the events hold no strings of the user's. */
+  mayHoldSlices = true
   /** Called with the ring that replaces the present one. */
   onRing: ((ring: EventRing) => void) | undefined
   #ring: EventRing
@@ -63,7 +65,7 @@ export class BusMemory implements Holder {
   }
 
   detachSlices(): void {
-    this.#ring.detachSlices()
+    if (this.mayHoldSlices) this.#ring.detachSlices()
   }
 
   /** A subscriber joins. A bus that was never charged is too small to matter. */
