@@ -39,6 +39,8 @@ const immutable = /* @__PURE__ */ new WeakMap<object, number>()
 export class Copier {
   /** The estimated memory of the values, which spares a tree of plain objects and arrays a second walk. `NaN` after anything else. */
   bytes = 0
+  /** The values have only ordinary objects, arrays and dates, none of them frozen or shared, and no hidden member. */
+  isTree = true
   #listed: Listed | undefined
   #mapped: Map<object, object> | undefined
 
@@ -59,6 +61,7 @@ export class Copier {
 
   #copyOf(value: object): object {
     const isFrozen = Object.isFrozen(value)
+    if (isFrozen) this.isTree = false
     const bytes = isFrozen ? immutable.get(value) : undefined
     if (bytes !== undefined) {
       noteShared(value, bytes)
@@ -92,11 +95,13 @@ export class Copier {
       this.bytes += INSTANCE_BYTES
       return copy
     }
+    if (prototype !== Array.prototype) this.isTree = false
     if (prototype !== Array.prototype && !isPlainOrArray(value))
       return this.#unusual(this.#copyBuiltIn(value, prototype))
     if (!Array.isArray(value)) return this.#copyMembers(value, Object.setPrototypeOf({ ...value }, prototype))
     // Listing the indexes of an array takes three times as long as finding that it has no holes and no other keys.
     if (!('toJSON' in value) && Object.values(value).length === value.length) return this.#copyList(value)
+    this.isTree = false
     return this.#copyMembers(value, Object.assign([] as never, value, { length: value.length }))
   }
 
@@ -114,10 +119,11 @@ export class Copier {
       count++
     }
     this.bytes += bytes
-    copyHidden(value, copy, count)
+    if (copyHidden(value, copy, count)) this.isTree = false
     const { toJSON } = value as Members
     // A Proxy may have it without listing it.
     if (toJSON && !copy.toJSON) Object.defineProperty(copy, 'toJSON', { value: toJSON })
+    if (toJSON) this.isTree = false
     this.#remember(value, copy)
     if (!isNested) return copy
     for (const key in copy) {
@@ -166,6 +172,7 @@ export class Copier {
 
   #unusual<Value>(result: Value): Value {
     this.bytes = Number.NaN
+    this.isTree = false
     return result
   }
 
@@ -209,14 +216,15 @@ function hasSameValues(frozen: object, copy: Members): boolean {
   })
 }
 
-/** A filter may read a non-enumerable member, and a non-enumerable `toJSON` may hide a secret. */
-function copyHidden(value: object, copy: object, copiedCount = 0): void {
+/** A filter may read a non-enumerable member, and a non-enumerable `toJSON` may hide a secret. Returns whether there are any. */
+function copyHidden(value: object, copy: object, copiedCount = 0): boolean {
   const names = Object.getOwnPropertyNames(value)
-  if (names.length === copiedCount) return
+  if (names.length === copiedCount) return false
   for (const name of names) {
     if (!Object.hasOwn(copy, name))
       Object.defineProperty(copy, name, Object.getOwnPropertyDescriptor(value, name) as PropertyDescriptor)
   }
+  return true
 }
 
 export function isObject(value: unknown): value is object {

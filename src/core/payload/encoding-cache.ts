@@ -40,8 +40,8 @@ export interface EncodingCache {
   weight?: number
   /** The last tally of the memory budget that has counted the event. */
   tally?: number
-  /** What a reader's own copy of the event takes. */
-  copying?: 'none' | 'flat' | 'deep'
+  /** What a reader's own copy of the event takes, if the first one has shown that it needs no checks. */
+  copying?: 'none' | 'flat' | 'tree'
   /** The SSE block of an ephemeral event. */
   encodings?: Uint8Array
 }
