@@ -35,6 +35,18 @@ it.each([
   expect(await framesOf(reader)).toEqual(range(1, 4))
 })
 
+it('readers that come and go between events each get those of their time', async () => {
+  const bus = busWith(0)
+  const open = crowdOf(bus).map((reader) => ({ reader, firstId: 1 }))
+  for (const id of range(1, 100)) {
+    publish(bus, 1)
+    const [{ reader, firstId }] = open.splice(id % open.length, 1) as [(typeof open)[0]]
+    reader.close()
+    expect(await framesOf(reader)).toEqual([...range(firstId, id), DONE])
+    open.push({ reader: bus.subscribe(), firstId: id + 1 })
+  }
+})
+
 it('a reader that reads an event during its fan-out is at that event', () => {
   const bus = busWith(0)
   const [reader] = crowdOf(bus) as [Subscription]

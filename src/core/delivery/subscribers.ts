@@ -11,11 +11,14 @@ const MIN_CROWD = 32
 
 export class Subscribers {
   readonly all = new Set<Reader>()
-  /** Those whose filter carries no index, and which are offered every event. Rebuilt after one joins or leaves. */
-  #unindexed: readonly Intake[] | undefined
+  /**
+   * Those whose filter carries no index, and which are offered every event. One that leaves makes a hole, so that the others keep their
+   * places in the run. It is an array, since a walk over a set takes twice as long.
+   */
+  #unindexed: (Intake | undefined)[] = []
+  readonly #places = new Map<Intake, number>()
   /** The indexes of the others, by the factory that their filters share. */
   readonly #indexes = new Map<() => FilterIndex, FilterIndex>()
-  readonly #unindexedSet = new Set<Intake>()
   #unfiltered = 0
   /** Its places are those in `#unindexed`. */
   #run: SharedRun | undefined
@@ -28,10 +31,21 @@ export class Subscribers {
       const index = this.#indexes.get(filter.busIndex) ?? filter.busIndex()
       this.#indexes.set(filter.busIndex, index)
       index.add(reader.intake, filter)
-    } else {
-      this.#unindexedSet.add(reader.intake)
-      this.#unindexed = this.#run = undefined
-    }
+    } else this.#place(reader.intake)
+  }
+
+  #place(intake: Intake): void {
+    this.#places.set(intake, this.#unindexed.push(intake) - 1)
+  }
+
+  #unplace(intake: Intake): void {
+    this.#unindexed[this.#places.get(intake) as number] = undefined
+    this.#places.delete(intake)
+    if (2 * this.#places.size > this.#unindexed.length) return
+    // A new array, since a fan-out may be walking the old one.
+    this.#unindexed = []
+    this.#run = undefined
+    for (const other of this.#places.keys()) this.#place(other)
   }
 
   /** Returns false for a reader that was deleted before. */
@@ -40,35 +54,35 @@ export class Subscribers {
     if (!this.all.delete(reader)) return false
     if (!filter) this.#unfiltered--
     if (filter?.busIndex) this.#indexes.get(filter.busIndex)?.delete(reader.intake, filter)
-    else if (this.#unindexedSet.delete(reader.intake)) this.#unindexed = this.#run = undefined
+    else this.#unplace(reader.intake)
     return true
   }
 
   offer(event: BusEvent, bytes: number): void {
-    // An array, since a walk over the set takes twice as long.
-    this.#unindexed ??= [...this.#unindexedSet]
     if (this.#unfiltered >= MIN_CROWD && bytes === 0) this.#offerToCrowd(this.#unindexed, event)
-    else for (const intake of this.#unindexed) intake.offer(event, bytes)
+    else for (const intake of this.#unindexed) intake?.offer(event, bytes)
     if (this.#indexes.size === 0) return
     for (const index of this.#indexes.values()) {
       for (const intake of index.find(event) as readonly Intake[]) intake.offer(event, bytes)
     }
   }
 
-  #offerToCrowd(intakes: readonly Intake[], event: BusEvent): void {
+  #offerToCrowd(intakes: readonly (Intake | undefined)[], event: BusEvent): void {
     const run = this.#run?.takesMore ? this.#run : new SharedRun(intakes.length)
     const count = run.add(event)
     const { taken } = run
     this.#run = run
-    for (let place = 0; place < intakes.length; place++) {
-      if ((taken[place] as number) < count) (intakes[place] as Intake).offerShared(event, run, place)
+    for (let place = 0; place < taken.length; place++) {
+      if ((taken[place] as number) < count) intakes[place]?.offerShared(event, run, place)
     }
+    // Those that have subscribed since the run began join the next one.
+    for (let place = taken.length; place < intakes.length; place++) intakes[place]?.offer(event, 0)
     if (!run.takesMore) this.#run = undefined
   }
 
   /** As a new array, which later subscribers do not join. */
   find(event: BusEvent): Intake[] {
     const indexed = Array.from(this.#indexes.values(), (index) => index.find(event) as readonly Intake[])
-    return [...this.#unindexedSet].concat(...indexed)
+    return [...this.#places.keys()].concat(...indexed)
   }
 }
