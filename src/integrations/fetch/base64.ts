@@ -1,23 +1,9 @@
-/* Bytes as text, for logs that store JSON. */
+/* Bytes as text, for logs that store JSON. Only servers run this, so it uses methods that the types of ES2022 lack. */
 
 export function toBase64(bytes: Uint8Array): string {
-  return btoa(toBinaryString(bytes))
-}
-
-/** One character for each byte. */
-export function toBinaryString(bytes: Uint8Array): string {
-  let text = ''
-  // In pieces, since a call with more than about 100,000 arguments overflows the stack.
-  for (let at = 0; at < bytes.length; at += 8192) {
-    text += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(at, at + 8192))
-  }
-  return text
+  return (bytes as Uint8Array & { toBase64(): string }).toBase64()
 }
 
 export function fromBase64(text: string): Uint8Array<ArrayBuffer> {
-  const characters = atob(text)
-  const bytes = new Uint8Array(characters.length)
-  // `Uint8Array.from` takes 17 times as long.
-  for (let at = 0; at < bytes.length; at++) bytes[at] = characters.charCodeAt(at)
-  return bytes
+  return (Uint8Array as unknown as { fromBase64: typeof fromBase64 }).fromBase64(text)
 }

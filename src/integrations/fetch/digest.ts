@@ -27,7 +27,6 @@
 
 import { sha256 } from '@noble/hashes/sha2.js'
 import { bytesToHex, utf8ToBytes } from '@noble/hashes/utils.js'
-import { toBinaryString } from './base64.ts'
 
 /** A character that no binary string contains. */
 const NO_BYTE = '\u0100'
@@ -62,4 +61,14 @@ export class BodyDigest {
   finish(): string {
     return bytesToHex(this.#hash.update(utf8ToBytes(this.#tail)).digest().subarray(0, 16))
   }
+}
+
+/** One character for each byte. */
+function toBinaryString(bytes: Uint8Array): string {
+  let text = ''
+  // In pieces, since a call with more than about 100,000 arguments overflows the stack.
+  for (let at = 0; at < bytes.length; at += 8192) {
+    text += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(at, at + 8192))
+  }
+  return text
 }
