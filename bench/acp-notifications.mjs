@@ -5,6 +5,7 @@
 
 import { once } from 'node:events'
 import { Agent, createServer, request } from 'node:http'
+import { setTimeout as sleep } from 'node:timers/promises'
 import * as v1 from '@agentclientprotocol/sdk'
 import * as v2 from '@agentclientprotocol/sdk/experimental/v2'
 import { WebSocket, WebSocketServer } from 'ws'
@@ -15,16 +16,18 @@ import { fail, forkCompanion } from './harness/tools.mjs'
 const bridge = { name: 'Bridge', create: createBridge }
 const sdk = { name: 'SDK `AcpServer` (cannot replay)', create: createSdkServer }
 
-export default ['HTTP', 'WebSocket'].flatMap((transport) =>
-  [1, 2].flatMap((version) => [
+export default ['HTTP', 'WebSocket'].flatMap((transport) => [
+  ...[1, 2].flatMap((version) => [
     variant({ transport, version, clients: 1, count: 5000 }),
     variant({ transport, version, clients: 100, count: 200 }),
   ]),
-)
+  variant({ transport, version: 1, clients: 100, count: 20, pauseMs: 20 }),
+])
 
 function variant(options) {
   const clients = options.clients === 1 ? '1 client' : `${options.clients} clients`
-  const title = `Bridge over ${options.transport}, version ${options.version}, ${clients}, CPU per notification`
+  const pace = options.pauseMs ? ` at ${1000 / options.pauseMs} tokens a second` : ''
+  const title = `Bridge over ${options.transport}, version ${options.version}, ${clients}${pace}, CPU per notification`
   return {
     section: 'ACP',
     sampling: { rounds: 2, warmups: 5, samples: options.clients === 1 ? 20 : 10 },
@@ -34,8 +37,8 @@ function variant(options) {
   }
 }
 
-async function prepare({ create, transport, version, clients, count }) {
-  const { onRequest, onUpgrade } = await create(version === 1 ? createV1Agent : createV2Agent)
+async function prepare({ create, transport, version, clients, count, pauseMs }) {
+  const { onRequest, onUpgrade } = await create(version === 1 ? () => createV1Agent(pauseMs) : createV2Agent)
   const server = createServer(onRequest).on('upgrade', onUpgrade).listen(0, '127.0.0.1')
   // While another contender is sampled these clients are idle, and a socket that closes as a prompt is sent ends the run.
   server.keepAliveTimeout = 0
@@ -64,22 +67,23 @@ const TEXT = '~ a few words, '
 const INFO = { name: 'bench', version: '1' }
 
 /** Sends as many chunks as the prompt says. */
-async function sendChunks({ client, params: { sessionId, prompt } }, messageId) {
+async function sendChunks({ client, params: { sessionId, prompt } }, { messageId, pauseMs }) {
   const count = Number(prompt[0].text)
   for (let n = 1; n <= count; n++) {
     const content = { type: 'text', text: TEXT + n }
     const update = { sessionUpdate: 'agent_message_chunk', messageId, content }
     await client.notify('session/update', { sessionId, update })
+    if (pauseMs) await sleep(pauseMs)
   }
 }
 
-function createV1Agent() {
+function createV1Agent(pauseMs) {
   return v1
     .agent()
     .onRequest('initialize', () => ({ protocolVersion: 1 }))
     .onRequest('session/new', () => ({ sessionId: 'session-1' }))
     .onRequest('session/prompt', async (context) => {
-      await sendChunks(context)
+      await sendChunks(context, { pauseMs })
       return { stopReason: 'end_turn' }
     })
 }
@@ -91,7 +95,7 @@ function createV2Agent() {
     const send = (update) => client.notify('session/update', { sessionId: params.sessionId, update })
     await send({ sessionUpdate: 'user_message', messageId: `user-${turn}`, content: params.prompt })
     await send({ sessionUpdate: 'state_update', state: 'running' })
-    await sendChunks(context, `agent-${turn}`)
+    await sendChunks(context, { messageId: `agent-${turn}` })
     await send({ sessionUpdate: 'state_update', state: 'idle', stopReason: 'end_turn' })
   }
   return v2

@@ -33,13 +33,18 @@ const peers = [
   { name: 'Socket.IO', start: nodeServer(withSocketIo), protocol: 'socket.io' },
 ]
 const siblings = [
-  { name: '`serveSse` with `user`', start: nodeServer(withUsers) },
+  { name: '`serveSse` with `user`', start: nodeServer(() => withUsers(new EventBus())) },
   { name: '`serveChannels`', start: nodeServer(overChannels), protocol: 'channels' },
   { name: '`sseResponse` in Hono', start: nodeServer(() => inHono(withHonosServer)) },
   { name: '`sseResponse` in Hono under `toNodeHandler`', start: nodeServer(() => inHono(toNodeHandler)) },
   { name: '`serveSse` through Redis', start: nodeServer(throughRedis) },
-  { name: '`serveSse` through PostgreSQL', start: nodeServer(throughPostgres) },
+  { name: '`serveSse` through PostgreSQL', start: nodeServer(() => throughPostgres(roomOf)) },
 ].map((contender) => ({ ...contender, rates: [BUSY] }))
+const realistic = {
+  name: '`serveSse` with `user` through PostgreSQL',
+  start: nodeServer(() => throughPostgres(withUsers)),
+  rates: [QUIET],
+}
 
 const throughput = { unit: 'events/s', higherIsBetter: true, pick: (steps) => steps[UNPACED].perSecond }
 const bystander = { unit: 'ms', pick: (steps) => steps[BUSY].unrelatedMs }
@@ -77,6 +82,10 @@ export default [
           { title: '… an unrelated request meanwhile', ...bystander },
         ].map((row) => ({ ...row, subject, baselines: [bus] })),
       ),
+      ...[
+        { title: `${realistic.name}, 1,000 clients, throughput`, ...throughput },
+        { title: `… p99 latency at ${QUIET} events/s`, ...latencyAt(QUIET) },
+      ].map((row) => ({ ...row, subject: realistic, baselines: [bus] })),
     ],
   },
   {
@@ -157,10 +166,9 @@ function inMemory({ clients }) {
   return roomOf(new EventBus({ maxSubscribers: clients }))
 }
 
-function withUsers() {
-  const bus = new EventBus()
+function withUsers(bus) {
   let users = 0
-  // The raw clients do not return after a handover, which comes within a minute by default.
+  // `long-room.mjs` times the handovers, which come within a minute by default.
   return roomOf(bus, (req, res) => serveSse(bus, req, res, { user: ++users, maxDurationMs: 3_600_000 }))
 }
 
@@ -186,12 +194,12 @@ async function throughRedis() {
   return roomOf(await createRedisBus({ client, key: 'bench:busy-room' }))
 }
 
-async function throughPostgres() {
+async function throughPostgres(serve) {
   const { Pool } = await import('pg')
   const { url } = await startPrivatePostgres()
   // The connections stay warm while the other contenders are sampled.
   const pool = new Pool({ connectionString: url, idleTimeoutMillis: 0 })
-  return roomOf(await createPostgresBus({ pool, key: 'room' }))
+  return serve(await createPostgresBus({ pool, key: 'room' }))
 }
 
 async function withWs({ server }) {

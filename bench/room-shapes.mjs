@@ -32,6 +32,16 @@ const shape = (options, ...rows) => ({
   rows: rows.map((row) => ({ subject: plain, ...row })),
 })
 
+const atLatency = (options) => ({
+  ...shape(options, {
+    title: `A room with ${options.clients.toLocaleString('en')} clients, at a p99 of ${options.p99Ms} ms`,
+    ...throughput,
+    baselines: [batching],
+  }),
+  sampling: { rounds: 1, warmups: 0, samples: 3 },
+  prepare: prepareAtLatency,
+})
+
 export default [
   shape(
     {},
@@ -53,6 +63,8 @@ export default [
       baselines: [batching, bun],
     },
   ),
+  atLatency({ clients: 1000, p99Ms: 100, rates: [500, 1000, 1500, 2000, 3000, 4000, 6000] }),
+  atLatency({ clients: 5000, p99Ms: 400, rates: [100, 250, 500, 750, 1000, 1500, 2000] }),
   shape(
     { bytes: 5000, rate: 300 },
     { title: '1,000 clients, 5 KB events, delivered of 300 offered', ...throughput, baselines: [batching] },
@@ -79,6 +91,27 @@ async function prepare({ start, clients, protocol, rooms, bytes, rate, isQuick }
     async sample() {
       const before = cpuUs()
       return { ...(await offer({ rate, seconds: isQuick ? 0.2 : STEP_SECONDS })), cpuUs: cpuUs() - before }
+    },
+  }
+}
+
+/** Raises the load until p99 passes the bound, and interpolates between the last two steps. Larger writes buy throughput with latency. */
+async function prepareAtLatency({ start, clients, p99Ms, rates, isQuick }) {
+  const offer = await startLoad({ port: (await start({ clients })).port, clients })
+  const seconds = isQuick ? 0.2 : STEP_SECONDS
+  await offer({ rate: UNPACED, seconds })
+  return {
+    async sample() {
+      let below = { perSecond: 0, p99Ms: 0 }
+      for (const rate of rates) {
+        const step = await offer({ rate, seconds })
+        if (step.p99Ms > p99Ms) {
+          const share = (p99Ms - below.p99Ms) / (step.p99Ms - below.p99Ms)
+          return { perSecond: below.perSecond + share * (step.perSecond - below.perSecond) }
+        }
+        below = step
+      }
+      return below
     },
   }
 }

@@ -28,6 +28,10 @@ const FILLER = 'the quick brown fox jumps over the lazy dog and '
 /** What the type and the number add to the padding in an event's JSON. */
 const OVERHEAD = 36
 const READ_BUFFER = Buffer.alloc(256 * 1024)
+/** Enough of a response's end to hold its last ID. */
+const TAIL_BYTES = 600
+
+let reconnects = 0
 
 const SSE = ['Accept: text/event-stream']
 const UPGRADE = [
@@ -51,10 +55,10 @@ const handshakesFor = (room) => ({
 
 /**
  * Connects the clients in another process. The returned function offers load, and resolves once every client has every event.
- * Clients and events are spread evenly over the rooms.
- * @param {{ port: number, clients: number, protocol?: string, rooms?: number, bytes?: number }} options
+ * Clients and events are spread evenly over the rooms. With `resumes`, an SSE client whose response ends returns at once with its cursor.
+ * @param {{ port: number, clients: number, protocol?: string, rooms?: number, bytes?: number, resumes?: boolean }} options
  * @returns {Promise<(step: { rate: number | typeof UNPACED, seconds: number }) =>
- *   Promise<{ events: number, perSecond: number, p99Ms: number, unrelatedMs: number }>>}
+ *   Promise<{ events: number, perSecond: number, p99Ms: number, unrelatedMs: number, reconnects: number }>>}
  */
 export async function startLoad(options) {
   const companion = forkCompanion({ file: import.meta.url, main: runLoad, options })
@@ -66,7 +70,7 @@ export async function startLoad(options) {
   }
 }
 
-export async function runLoad({ port, clients, protocol = 'sse', rooms = 1, bytes = 200 }) {
+export async function runLoad({ port, clients, protocol = 'sse', rooms = 1, bytes = 200, resumes = false }) {
   const padding = ''.padEnd(bytes - OVERHEAD, FILLER)
   const readers = []
   while (readers.length < clients) {
@@ -75,7 +79,9 @@ export async function runLoad({ port, clients, protocol = 'sse', rooms = 1, byte
       index === length - 1 ? new Probe() : new Counter(padding.length),
     )
     for (const [index, reader] of group.entries()) reader.room = (readers.length + index) % rooms
-    await Promise.all(group.map((reader) => subscribe(port, handshakesFor(reader.room)[protocol], reader)))
+    const open = (reader) =>
+      resumes ? follow(port, reader) : subscribe(port, handshakesFor(reader.room)[protocol], reader)
+    await Promise.all(group.map(open))
     readers.push(...group)
   }
   const [bystander, ...users] = await Promise.all(Array.from({ length: USERS + 1 }, () => openUser(port)))
@@ -87,6 +93,7 @@ export async function runLoad({ port, clients, protocol = 'sse', rooms = 1, byte
 
 async function runStep({ rate, seconds, readers, users, bystander, rooms, padding }) {
   for (const reader of readers) reader.reset()
+  reconnects = 0
   const start = performance.now()
   const end = start + seconds * 1000
   const dueTimes = []
@@ -127,7 +134,13 @@ async function runStep({ rate, seconds, readers, users, bystander, rooms, paddin
       dueTimes.flatMap((due, number) => (number % rooms === room ? arrivals.get(number) - due : [])),
     )
   if (latencies.some(Number.isNaN)) fail('A client missed an event')
-  return { events, perSecond, p99Ms: quantileOf(latencies, 0.99), unrelatedMs: quantileOf(unrelated, 0.5) }
+  return {
+    events,
+    perSecond,
+    p99Ms: quantileOf(latencies, 0.99),
+    unrelatedMs: quantileOf(unrelated, 0.5),
+    reconnects,
+  }
 }
 
 /** Opens a connection, and returns a function that POSTs on it. */
@@ -163,6 +176,25 @@ async function subscribe(port, handshake, reader) {
     })
   }
   receive = (bytes) => reader.read(bytes)
+}
+
+/** Resolves with the first bytes of the response. */
+function follow(port, reader, cursor) {
+  const { promise, resolve } = Promise.withResolvers()
+  let tail = ''
+  function callback(length) {
+    resolve()
+    tail = tail.slice(-TAIL_BYTES) + READ_BUFFER.toString('latin1', Math.max(0, length - TAIL_BYTES), length)
+    reader.read(READ_BUFFER.subarray(0, length))
+  }
+  const socket = connect({ host: HOST, port, onread: { buffer: READ_BUFFER, callback } })
+  socket.write(get(pathOf(reader.room), cursor ? [...SSE, `Last-Event-ID: ${cursor}`] : SSE))
+  socket.on('error', (error) => setTimeout(() => fail(error), 5000))
+  socket.on('end', () => {
+    reconnects++
+    follow(port, reader, [...tail.matchAll(/^id: (.+)$/gm)].at(-1)?.[1] ?? cursor)
+  })
+  return promise
 }
 
 class Counter {
