@@ -6,14 +6,15 @@ import { cacheOf, payloadJson, sizeOf, stamp, weightOf } from '../core/payload/e
 import { ownHubOf } from './hub-of.ts'
 
 /**
- * Publishes an event that retains only the JSON of `payload`, for `payloadJson`. Its `data` is `notes`, which is neither copied nor
- * weighed. Only for a bus that the caller has constructed without schemas. Returns undefined like `publish`.
+ * Publishes an event that retains only the JSON of `payload`, for `payloadJson`. Its `data` is `notes`, which is not copied, and
+ * counts as `notesBytes` in the memory budget. Only for a bus that the caller has constructed without schemas. Returns undefined like `publish`.
  */
 export function publishSerialized(
   bus: EventBus,
   type: string,
   payload: unknown,
   notes: object,
+  notesBytes: number,
 ): BusEvent | undefined {
   const hub = ownHubOf(bus)
   const draft = stamp({ id: 0, v: EVENT_SCHEMA_VERSION, type, data: notes })
@@ -21,7 +22,7 @@ export function publishSerialized(
     const cache = cacheOf(draft)
     const json = payloadJson({ type, data: payload }, cache)
     cache.tail = '}'
-    weightOf(draft, ENVELOPE_BYTES + CHARACTER_BYTES * json.length)
+    weightOf(draft, ENVELOPE_BYTES + notesBytes + CHARACTER_BYTES * json.length)
   } catch {
     return hub.reject(rejection('not_serialisable', type))
   }
