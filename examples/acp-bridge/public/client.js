@@ -16,7 +16,7 @@ export function attach(stream, transcript, { cwd, sessionId, onChange, ...handle
   const app = createApp({
     ...handlers,
     onNotification(method, params) {
-      if (method === '_resumable_bus/answer_ignored') transcript.showIgnored(params.requestId)
+      if (method === '_resumable_bus/answer_ignored') transcript.showIgnored(params)
       // A subagent has a session of its own, which these pages do not show.
       if (method === 'session/update' && params.sessionId === session.state.sessionId)
         transcript.update(params.update)

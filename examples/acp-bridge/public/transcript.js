@@ -234,8 +234,10 @@ export function createTranscript(root, isReplayed = () => false) {
       })
     },
 
-    showIgnored(id) {
-      answered.get(id)?.setStatus('your answer came too late')
+    showIgnored({ requestId, mayHaveCounted }) {
+      answered
+        .get(requestId)
+        ?.setStatus(mayHaveCounted ? 'your answer may not have counted' : 'your answer came too late')
     },
 
     /** A label within the last message, or between two items. */

@@ -10,7 +10,7 @@ type Prompt = { text: string; copies?: number }
 type Saved = { draft: string; prompts: Prompt[] }
 
 const RESTORED =
-  'This prompt was waiting when the page was left. It has not appeared in the conversation yet.'
+  'This prompt was waiting when the page was left. It has not appeared in the conversation yet, and can be sent again once the agent is idle.'
 
 // After `main`, so that Tab and Enter in the prompt cannot reach a dialog.
 const form = add(document.body, 'form')
@@ -25,8 +25,8 @@ let restored: Prompt[] = []
 let key: string | undefined
 let isLive = false
 let isIdle = false
-/** The input has what an earlier page saved, and that conversation has not opened yet. */
-let isUnclaimed = false
+/** What an earlier page has saved, until that conversation has opened. */
+let unclaimed = ''
 
 const keyOf = (sessionId = '') => `draft ${sessionId}`
 const joined = (...texts: string[]) => texts.filter(Boolean).join('\n')
@@ -38,20 +38,21 @@ export function offerForm(sessionId: string | undefined, ask: (text: string) => 
   const { draft, prompts }: Saved = JSON.parse(storage.getItem(key) ?? '{ "draft": "", "prompts": [] }')
   restored = prompts
   input.value = joined(textOf(restored), draft)
-  isUnclaimed = input.value !== ''
+  unclaimed = input.value
   refreshPrompts()
 
   form.onsubmit = async (event) => {
     event.preventDefault()
     // The bridge may still have a restored prompt, waiting for the running turn.
-    if (!input.value.trim() || (restored.length > 0 && !isIdle)) return
-    const prompt = { text: input.value }
+    const prompt = { text: isIdle ? input.value : typedText() }
+    if (!prompt.text.trim()) return
+    if (isIdle) restored = []
     const entry = add(waitingList, 'p', { className: 'waiting', textContent: prompt.text })
     add(entry, 'small', { textContent: 'Waiting…' })
     waiting.set(prompt, entry)
-    restored = []
     send.disabled = true
-    input.value = problem.value = ''
+    input.value = textOf(restored)
+    problem.value = ''
     refreshPrompts()
     try {
       await ask(prompt.text)
@@ -82,7 +83,7 @@ input.onkeydown = (event) => {
 export function followState({ sessionId, status, turn }: AttachedState) {
   isLive = status === 'live'
   isIdle = isLive && turn.state !== 'running'
-  isUnclaimed &&= !isLive
+  if (isLive) unclaimed = ''
   if (key && sessionId && key !== keyOf(sessionId)) {
     storage.removeItem(key)
     key = keyOf(sessionId)
@@ -92,9 +93,8 @@ export function followState({ sessionId, status, turn }: AttachedState) {
 
 /** The saved text of a conversation that is gone may be that of the tab's previous user. */
 export function dropSavedText() {
-  if (!isUnclaimed) return
   restored = []
-  input.value = ''
+  input.value = input.value.replace(unclaimed, '')
 }
 
 /** Call this when the user's messages have changed. */

@@ -56,7 +56,7 @@ describe.each(SETUPS)('in version $version over $transport', (setup) => {
     await flush()
     late.network.goOnline()
     await passSeconds(3)
-    expect([tab, late, silent].map(({ ignoredAnswers }) => ignoredAnswers)).toEqual([0, 1, 0])
+    expect([tab, late, silent].map(({ ignoredAnswers }) => ignoredAnswers)).toEqual([[], [false], []])
   })
 
   test('so is a tab whose answer waited beyond the grace period', async () => {
@@ -69,7 +69,7 @@ describe.each(SETUPS)('in version $version over $transport', (setup) => {
     await passSeconds(5)
     late.network.goOnline()
     await passSeconds(3)
-    expect([tab.ignoredAnswers, late.ignoredAnswers]).toEqual([0, 1])
+    expect([tab.ignoredAnswers, late.ignoredAnswers]).toEqual([[], [true]])
   })
 
   test('an answer still counts if the agent cancels its request afterward', async () => {
@@ -80,7 +80,7 @@ describe.each(SETUPS)('in version $version over $transport', (setup) => {
     await flush()
     agent.send({ method: '$/cancel_request', params: { requestId } })
     await flush()
-    expect([agent.responsesTo(requestId).length, tab.ignoredAnswers]).toEqual([1, 0])
+    expect([agent.responsesTo(requestId).length, tab.ignoredAnswers]).toEqual([1, []])
   })
 
   describe('prompt', () => {

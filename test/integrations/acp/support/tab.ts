@@ -36,8 +36,8 @@ export class Tab {
   readonly session: AttachedSession<unknown>
   /** Every dialog that was opened. It does nothing at its signal, so a late click is possible. */
   readonly dialogs: Dialog[] = []
-  /** How often the tab was told that its answer did not count. */
-  ignoredAnswers = 0
+  /** The `mayHaveCounted` of each `answer_ignored`. */
+  readonly ignoredAnswers: boolean[] = []
   readonly states: AttachedState[] = []
   /** The text after each update. */
   readonly texts: string[] = []
@@ -57,7 +57,11 @@ export class Tab {
       this.#view.apply(SESSION, params.update)
       this.texts.push(this.text)
     })
-    app.onNotification('_resumable_bus/answer_ignored', Object, () => void this.ignoredAnswers++)
+    app.onNotification(
+      '_resumable_bus/answer_ignored',
+      Object,
+      ({ params }: Message) => void this.ignoredAnswers.push(params.mayHaveCounted),
+    )
     app.onRequest('session/request_permission', ({ params, signal }: Message) => {
       const { toolCallId } = params.toolCall ?? params.subject?.toolCall ?? {}
       return new Promise((resolve) => {
