@@ -53,7 +53,7 @@ A note after a name, such as "cannot replay", marks a comparison that is not lik
 
 const BUSY_ROOM = `In a busy room, ${USERS} users each POST one 200-byte event at a time to one server process, and every client reads every event.
 Throughput counts the events that reach all clients when the users never pause. Latency counts from when an event was due.
-Each load lasts ${STEP_SECONDS} s; above a server's throughput, latency would keep growing. The load generator shares the machine.`
+Unless a row says otherwise, each load lasts ${STEP_SECONDS} s; above a server's throughput, latency would keep growing. The load generator shares the machine.`
 
 const MANY_RESPONSES = `Each model response has one reader, and sends ${TOKENS_PER_SECOND} tokens a second for ${RESPONSE_SECONDS} s. Responses start at a steady rate on open connections, and are measured
 once as many end as start. A proxy adds ${ROUND_TRIP_MS} ms to each round trip to Redis or PostgreSQL. The figures for 100 responses are medians of three samples, and the others are from one.

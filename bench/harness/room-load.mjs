@@ -30,6 +30,7 @@ const OVERHEAD = 36
 const READ_BUFFER = Buffer.alloc(256 * 1024)
 /** Enough of a response's end to hold its last ID. */
 const TAIL_BYTES = 600
+const LAST_CHUNK = '\r\n0\r\n\r\n'
 
 let reconnects = 0
 
@@ -161,10 +162,7 @@ async function openUser(port) {
 async function subscribe(port, handshake, reader) {
   let receive
   const callback = (length) => void receive(READ_BUFFER.subarray(0, length))
-  const socket = connect({ host: HOST, port, onread: { buffer: READ_BUFFER, callback } })
-  // The delay lets a normal shutdown end this process first.
-  const onLost = (error) => setTimeout(() => fail(error ?? 'A client was disconnected'), 5000)
-  socket.on('error', onLost).on('end', onLost)
+  const socket = failOnLoss(connect({ host: HOST, port, onread: { buffer: READ_BUFFER, callback } }))
   for (const { send, expect } of handshake) {
     socket.write(send)
     await new Promise((resolve) => {
@@ -178,23 +176,29 @@ async function subscribe(port, handshake, reader) {
   receive = (bytes) => reader.read(bytes)
 }
 
-/** Resolves with the first bytes of the response. */
-function follow(port, reader, cursor) {
+/** Like a browser, it repeats its request on the same connection. Resolves with the first bytes of the first response. */
+function follow(port, reader) {
   const { promise, resolve } = Promise.withResolvers()
+  const path = pathOf(reader.room)
   let tail = ''
   function callback(length) {
     resolve()
-    tail = tail.slice(-TAIL_BYTES) + READ_BUFFER.toString('latin1', Math.max(0, length - TAIL_BYTES), length)
     reader.read(READ_BUFFER.subarray(0, length))
-  }
-  const socket = connect({ host: HOST, port, onread: { buffer: READ_BUFFER, callback } })
-  socket.write(get(pathOf(reader.room), cursor ? [...SSE, `Last-Event-ID: ${cursor}`] : SSE))
-  socket.on('error', (error) => setTimeout(() => fail(error), 5000))
-  socket.on('end', () => {
+    tail = tail.slice(-TAIL_BYTES) + READ_BUFFER.toString('latin1', Math.max(0, length - TAIL_BYTES), length)
+    if (!tail.endsWith(LAST_CHUNK)) return
+    const [, cursor] = [...tail.matchAll(/^id: (.+)$/gm)].at(-1)
     reconnects++
-    follow(port, reader, [...tail.matchAll(/^id: (.+)$/gm)].at(-1)?.[1] ?? cursor)
-  })
+    socket.write(get(path, [...SSE, `Last-Event-ID: ${cursor}`]))
+  }
+  const socket = failOnLoss(connect({ host: HOST, port, onread: { buffer: READ_BUFFER, callback } }))
+  socket.write(get(path, SSE))
   return promise
+}
+
+function failOnLoss(socket) {
+  // The delay lets a normal shutdown end this process first.
+  const onLost = (error) => setTimeout(() => fail(error ?? 'A client was disconnected'), 5000)
+  return socket.on('error', onLost).on('end', onLost)
 }
 
 class Counter {

@@ -41,8 +41,8 @@ it('readers that come and go between events each get those of their time', async
   for (const id of range(1, 100)) {
     publish(bus, 1)
     const [{ reader, firstId }] = open.splice(id % open.length, 1) as [(typeof open)[0]]
-    reader.close()
-    expect(await framesOf(reader)).toEqual([...range(firstId, id), DONE])
+    expect(await framesOf(reader)).toEqual(range(firstId, id))
+    await reader.return()
     open.push({ reader: bus.subscribe(), firstId: id + 1 })
   }
 })
