@@ -74,12 +74,13 @@ describe.each([
     await once(socket, 'open')
     socket.send(initialize())
     await once(socket, 'message')
-    const received: string[] = []
-    socket.on('message', (text) => received.push(`${text}`))
     for (const n of numbers) socket.send(prompt(n, data))
     // The bridge responds to this one itself, after it has taken the others.
     socket.send(initialize())
-    await expect.poll(() => received.join()).toContain('already initialized')
+    await new Promise((resolve, reject) => {
+      socket.on('message', (text) => `${text}`.includes('already initialized') && resolve(undefined))
+      socket.on('close', (code, reason) => reject(new Error(`closed: ${code} ${reason}`)))
+    })
     expect((await post(initialize())).status).toBe(200)
   })
 
