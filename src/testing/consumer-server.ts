@@ -3,7 +3,7 @@
 import type { BusEvent, PublishInput } from '../core/api/event.ts'
 import { EventBus } from '../core/bus.ts'
 import { CHANNELS_PARAM, type ChannelEntry } from '../protocol/channels.ts'
-import { parseEntries } from '../server/web/channel-request.ts'
+import { parseEntries } from '../server/web/channels/channel-request.ts'
 import { channelsResponse, type SseStreamOptions, sseResponse } from '../server/web/index.ts'
 import { STREAM_RULES } from '../server/web/options.ts'
 import { readClientCursor, SseRequest } from '../server/web/request.ts'

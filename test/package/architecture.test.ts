@@ -1,3 +1,4 @@
+import { dirname } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { cyclesOf, layerOf, readSources, unitOf } from './support/source.ts'
 
@@ -41,6 +42,16 @@ function mayImport(importer: string, target: string): boolean {
   const isInner = ['delivery', 'retention'].includes(coreFolderOf(target) as string)
   return !isInner || ['backends', 'bus-internals'].includes(layerOf(importer))
 }
+
+/** The parts of the large folders, from the top. Each imports only from itself and those after it. Other files are above them all. */
+const PARTS = {
+  'backends/log/': 'driver-kit/ write/ read/ requests/ entries.ts errors.ts options.ts shared-log.ts',
+  'integrations/acp/agent/':
+    'sessions/ requests/ agent-scope.ts history/ pending-messages.ts client-connection.ts peer.ts settings.ts',
+  'server/web/':
+    'channels/ responses/ feed/ request.ts view.ts options.ts messages.ts blocks.ts headers.ts snapshot-source.ts',
+}
+const MAX_FILES_PER_FOLDER = 20
 
 /** Packages that the build puts into the package itself, with their notice. */
 const BUNDLED = [
@@ -87,12 +98,29 @@ describe('the source', () => {
   })
 
   test.each([
-    ['server/web/answer.ts', 'core/delivery/reader.ts'],
+    ['server/web/responses/answer.ts', 'core/delivery/reader.ts'],
     ['index.ts', 'core/retention/ring.ts'],
     ['core/retention/ring.ts', 'core/delivery/hub.ts'],
     ['core/api/event.ts', 'core/bus.ts'],
   ])('would not let %s import %s', (importer, target) => {
     expect(mayImport(importer, target)).toBe(false)
+  })
+
+  test.each(Object.entries(PARTS))('imports downwards within %s', (folder, parts) => {
+    const depthOf = (path: string) => parts.split(' ').findIndex((part) => path.startsWith(folder + part))
+    const upward = files.flatMap(({ path, imports }) =>
+      imports
+        .filter(({ target }) => target.startsWith(folder) && depthOf(target) < depthOf(path))
+        .map(({ target }) => `${path} imports ${target}`),
+    )
+    expect(upward).toEqual([])
+  })
+
+  test.each(Object.keys(PARTS))('has at most 20 files in each folder of %s', (folder) => {
+    const inFolder = files.filter(({ path }) => path.startsWith(folder))
+    const groups = [...Map.groupBy(inFolder, ({ path }) => dirname(path))]
+    expect(groups.length).toBeGreaterThan(1)
+    expect(groups.filter(([, all]) => all.length > MAX_FILES_PER_FOLDER).map(([name]) => name)).toEqual([])
   })
 
   test('takes only types from the core in the client', () => {

@@ -11,7 +11,7 @@
 
 import type { AsyncContext } from '../../util/async-context.ts'
 import { after, now } from '../../util/timer.ts'
-import { retryDelay } from '../log/gateway.ts'
+import { retryDelay } from '../log/requests/gateway.ts'
 import { closedError, type Warning } from './errors.ts'
 import type { Pool } from './pool.ts'
 import type { RequestPool } from './request-pool.ts'

@@ -1,5 +1,5 @@
 import { now } from '../../util/timer.ts'
-import type { ConcurrencyLimit } from '../log/concurrency-limit.ts'
+import type { ConcurrencyLimit } from '../log/requests/concurrency-limit.ts'
 import type { Query } from './connection.ts'
 import { concernsAllLogs } from './errors.ts'
 

@@ -1,6 +1,6 @@
 /* Finds the pool behind a Proxy, and tells where and as whom it logs in. */
 
-import { type Login, PinnedClient } from '../log/pinned-client.ts'
+import { type Login, PinnedClient } from '../log/driver-kit/pinned-client.ts'
 import { type Pool, type PoolModel, settingsOf } from './pool.ts'
 
 interface Runtime {

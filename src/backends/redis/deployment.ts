@@ -7,8 +7,8 @@
 
 import { createError } from '../../util/errors.ts'
 import { after } from '../../util/timer.ts'
-import type { PinnedClient } from '../log/pinned-client.ts'
-import { hasNewIdentity } from '../log/settings-identity.ts'
+import type { PinnedClient } from '../log/driver-kit/pinned-client.ts'
+import { hasNewIdentity } from '../log/driver-kit/settings-identity.ts'
 import type { LogFollower } from '../log/shared-log.ts'
 import { kindOf, type PlainClient, type RedisClient } from './client.ts'
 import { type Address, Dialer, type Source, type Target } from './dialer.ts'

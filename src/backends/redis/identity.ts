@@ -1,6 +1,6 @@
 /* Decides which clients may share connections: those that reach the same server and database as the same user. */
 
-import { identityOfSettings, serialOf } from '../log/settings-identity.ts'
+import { identityOfSettings, serialOf } from '../log/driver-kit/settings-identity.ts'
 import { kindOf, optionsOf } from './client.ts'
 import type { Source } from './dialer.ts'
 

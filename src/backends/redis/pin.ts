@@ -1,8 +1,8 @@
 /* Finds the client behind a Proxy, and tells where and as whom it logs in. */
 
 import { types } from 'node:util'
-import { type Login, PinnedClient } from '../log/pinned-client.ts'
-import { identityOfSettings } from '../log/settings-identity.ts'
+import { type Login, PinnedClient } from '../log/driver-kit/pinned-client.ts'
+import { identityOfSettings } from '../log/driver-kit/settings-identity.ts'
 import {
   databaseOf,
   duplicateCluster,

@@ -8,7 +8,7 @@
  */
 
 import { now, pause } from '../../util/timer.ts'
-import { inBackground } from '../log/background.ts'
+import { inBackground } from '../log/driver-kit/background.ts'
 import type { Connection } from './connection.ts'
 import { isEvent, type PageReply, type StreamEntry, toLogEntry, wasAnnounced } from './entries.ts'
 import { replyCodeOf } from './errors.ts'

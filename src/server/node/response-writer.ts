@@ -5,7 +5,7 @@ import type { Server } from 'node:net'
 import type { Chunk } from '../stream/chunk.ts'
 import { eventLoop, type Paced } from '../stream/loop-share.ts'
 import type { Setback } from '../stream/setback.ts'
-import { createJoiner } from '../web/join.ts'
+import { createJoiner } from '../web/feed/join.ts'
 import { addedFlush, type NodeResponse, serverOf } from './exchange.ts'
 import { sendAway } from './send-away.ts'
 

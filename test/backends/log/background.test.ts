@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { expect, test } from 'vitest'
-import { inBackground } from '../../../src/backends/log/background.ts'
+import { inBackground } from '../../../src/backends/log/driver-kit/background.ts'
 import { until } from '../../support/until.ts'
 import { open } from './scripted-log.ts'
 

@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest'
-import { CheckQueue } from '../../../src/backends/log/check-queue.ts'
+import { CheckQueue } from '../../../src/backends/log/requests/check-queue.ts'
 import { range } from '../../support/bus/frames.ts'
 import { passWithTurns } from '../../support/clock.ts'
 import { holdReply, open, settle, TICK, useFakeClock } from './scripted-log.ts'

@@ -1,7 +1,7 @@
 /** Tested directly, since only the drivers that need a server use it. */
 
 import { expect, test } from 'vitest'
-import { ConcurrencyLimit } from '../../../src/backends/log/concurrency-limit.ts'
+import { ConcurrencyLimit } from '../../../src/backends/log/requests/concurrency-limit.ts'
 
 test.each([
   ['succeed', () => Promise.resolve()],

@@ -1,9 +1,9 @@
 /** What the Redis and PostgreSQL drivers share, without their servers. */
 
 import { describe, expect, test, vi } from 'vitest'
+import { checkPrefixedKey } from '../../../src/backends/log/driver-kit/keys.ts'
+import { identityOfSettings } from '../../../src/backends/log/driver-kit/settings-identity.ts'
 import { Refusal } from '../../../src/backends/log/errors.ts'
-import { checkPrefixedKey } from '../../../src/backends/log/keys.ts'
-import { identityOfSettings } from '../../../src/backends/log/settings-identity.ts'
 
 describe('a key', () => {
   test('is checked against the limits of the backend with its prefix', () => {

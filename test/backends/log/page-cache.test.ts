@@ -1,7 +1,7 @@
 /** Tested directly, since a bus would have to parse tens of megabytes to fill the cache. */
 
 import { expect, onTestFinished, test } from 'vitest'
-import { PageCache } from '../../../src/backends/log/page-cache.ts'
+import { PageCache } from '../../../src/backends/log/read/page-cache.ts'
 import { range } from '../../support/bus/frames.ts'
 
 const MIB = 2 ** 20

@@ -1,7 +1,7 @@
 /** The reads of a crowd, on a server that replies to all pending requests once in each round trip. */
 
 import { expect, test } from 'vitest'
-import { PageReads } from '../../../src/backends/log/page-reads.ts'
+import { PageReads } from '../../../src/backends/log/driver-kit/page-reads.ts'
 import { range } from '../../support/bus/frames.ts'
 import { Watched } from '../../support/garbage.ts'
 import { settle } from '../../support/until.ts'

@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest'
-import { identityOfSettings } from '../../../src/backends/log/settings-identity.ts'
+import { identityOfSettings } from '../../../src/backends/log/driver-kit/settings-identity.ts'
 
 const identityWith = (ca: unknown) => identityOfSettings({ host: 'db', ssl: { ca } })
 

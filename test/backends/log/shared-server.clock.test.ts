@@ -1,8 +1,8 @@
 /** Buses whose requests wait for each other, since they share connections. */
 
 import { describe, expect, test, vi } from 'vitest'
-import { CheckQueue } from '../../../src/backends/log/check-queue.ts'
 import type { LogBusOptions } from '../../../src/backends/log/index.ts'
+import { CheckQueue } from '../../../src/backends/log/requests/check-queue.ts'
 import { range } from '../../support/bus/frames.ts'
 import { passWithTurns } from '../../support/clock.ts'
 import { Watched } from '../../support/garbage.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { webBytes } from '../../../src/server/web/body.ts'
-import { joined } from '../../../src/server/web/join.ts'
+import { joined } from '../../../src/server/web/feed/join.ts'
 
 const [a, b, c, d] = ['a', 'b', 'c', 'd'].map((text) => webBytes.encode(text)) as [
   Uint8Array,

@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { createLogBus } from '../../../src/backends/log/index.ts'
+import { SharedEncodings } from '../../../src/server/web/feed/shared-encodings.ts'
 import { sseResponse } from '../../../src/server/web/index.ts'
-import { SharedEncodings } from '../../../src/server/web/shared-encodings.ts'
 import { heard } from '../../support/http/client.ts'
 import { makeBus, publishNotes, type SseOptions, web, webRequest } from '../../support/http/surfaces.ts'
 import { MemoryServer } from '../../support/log/memory-log.ts'

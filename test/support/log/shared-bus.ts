@@ -2,7 +2,7 @@
 
 import { onTestFinished } from 'vitest'
 import type { LogBus, LogBusOptions, LogDiagnostic } from '../../../src/backends/log/index.ts'
-import { joinSweep, leaveSweep } from '../../../src/backends/log/sweep.ts'
+import { joinSweep, leaveSweep } from '../../../src/backends/log/read/sweep.ts'
 import type { BusEvent, Frame, StateResyncRequired, SubscribeOptions } from '../../../src/index.ts'
 import { Ledger } from '../bus/ledger.ts'
 import { until } from '../until.ts'

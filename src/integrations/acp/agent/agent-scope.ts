@@ -1,10 +1,10 @@
 import type { ProtocolVersion } from '../versions.ts'
 import type { ClientConnection } from './client-connection.ts'
-import type { Outcomes } from './outcomes.ts'
+import type { Outcomes } from './history/outcomes.ts'
+import type { TranscriptBudget } from './history/transcript.ts'
 import type { AgentPeer } from './peer.ts'
 import type { PendingMessages } from './pending-messages.ts'
 import type { AgentSettings } from './settings.ts'
-import type { TranscriptBudget } from './transcript.ts'
 
 /** An agent, as all of its parts see it. */
 export interface AgentScope {

@@ -1,7 +1,7 @@
 import { after } from '../../../util/timer.ts'
 import { OWN_METHODS } from '../messages.ts'
-import type { AgentRequests } from './agent-requests.ts'
 import type { AgentScope } from './agent-scope.ts'
+import type { AgentRequests } from './requests/agent-requests.ts'
 
 interface CanceledWork {
   readonly sessionId: string | undefined

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { Outcomes } from '../../../../src/integrations/acp/agent/outcomes.ts'
+import { Outcomes } from '../../../../src/integrations/acp/agent/history/outcomes.ts'
 import { flush } from '../support/deployment.ts'
 import { ModelAgent } from '../support/model-agent.ts'
 import { deploy } from '../support/scenes.ts'

@@ -1,0 +1,232 @@
+/* The stored states of one bus, and the events that lead from a stored state to the end of the log. */
+
+import type { ReadEvents, StateLog, StoredPosition } from '../../../bus-internals/states.ts'
+import type { PlacedSnapshot } from '../../../extensions/snapshot/snapshot.ts'
+import { MAX_STATE_DEPTH, toJson } from '../../../util/json-depth.ts'
+import { invalidLog } from '../errors.ts'
+import { type CheckedLogOptions, maxEntriesOf } from '../options.ts'
+import { retryRead } from '../read/retry-read.ts'
+import type { LogTail } from '../read/tail.ts'
+import type { MovedAt } from '../requests/request-line.ts'
+import { settlesInTime } from '../requests/timeout.ts'
+import type { SharedLog } from '../shared-log.ts'
+import type { PublishQueue } from './publish-queue.ts'
+
+interface Owner {
+  stayOpenFor(saving: Promise<void>): void
+  /** Keeps a registry from taking the bus for idle. */
+  noteUse(): void
+  hasDroppedPublish(): boolean
+}
+
+export class LogStates implements StateLog {
+  readonly kind = 'log'
+  readonly isReadOnly: boolean
+  readonly maxEntries: number
+  readonly maxBytes: number
+  readonly #tail: LogTail
+  readonly #queue: PublishQueue
+  readonly #bus: Owner
+  /** The requests that starting projections wait for, each with the ID that its projection started from, if that is known. */
+  readonly #reads = new Map<Promise<unknown>, number>()
+  readonly #finishers = new Set<(isReachable: boolean) => void>()
+  /** Each makes one projection or handler store its state. */
+  readonly #savers = new Set<() => Promise<void>>()
+  readonly #releasing = new AbortController()
+
+  constructor(tail: LogTail, queue: PublishQueue, options: CheckedLogOptions, bus: Owner) {
+    const { ringSize, maxRingBytes } = tail.limits
+    this.isReadOnly = options.readOnly
+    this.maxEntries = maxEntriesOf(ringSize)
+    this.maxBytes = maxRingBytes
+    this.#tail = tail
+    this.#queue = queue
+    this.#bus = bus
+  }
+
+  get isPublishing(): boolean {
+    return this.#queue.size > 0
+  }
+
+  get canSwap(): boolean {
+    const { log } = this.#tail.gateway
+    return log.loadState !== undefined && log.swapState !== undefined
+  }
+
+  get firstHeldId(): number {
+    return this.#tail.firstHeldId
+  }
+
+  get hasDroppedPublish(): boolean {
+    return this.#bus.hasDroppedPublish()
+  }
+
+  loadPosition(name: string): Promise<StoredPosition | null> {
+    const log = this.#tail.gateway.log as Required<SharedLog>
+    return this.#confirm('loadState', () => log.loadState(name))
+  }
+
+  swapPosition(name: string, expected: string | null, next: StoredPosition): Promise<StoredPosition | null> {
+    const log = this.#tail.gateway.log as Required<SharedLog>
+    const { position } = this.#tail.window
+    return this.#confirm('swapState', () => log.swapState(name, next, position, expected))
+  }
+
+  reserve(name: string): void {
+    const { gateway, window } = this.#tail
+    // Without the first event, the projection cannot start anyway.
+    if (!gateway.log.reserveState || this.firstHeldId > 1) return
+    // The first save reports what is wrong.
+    this.#bus.stayOpenFor(
+      gateway.log.reserveState(name, window.position).then(
+        () => {},
+        () => {},
+      ),
+    )
+  }
+
+  async load(name: string): Promise<PlacedSnapshot | null> {
+    const log = this.#log()
+    const state = await this.#track(this.#confirm('loadState', () => log.loadState(name)))
+    if (!state) return null
+    try {
+      return { data: JSON.parse(state.json), lastEventId: state.lastEventId, epoch: state.epoch }
+    } catch (error) {
+      // A state that is also outdated must not keep `load` from replacing it.
+      if (state.lastEventId + 1 < this.#tail.window.earliestAvailableId) return null
+      throw error
+    }
+  }
+
+  save(name: string, snapshot: PlacedSnapshot): Promise<number> {
+    const saving = this.#save(name, snapshot)
+    this.#bus.stayOpenFor(saving.then(() => {}))
+    return saving
+  }
+
+  stayOpenFor(saving: Promise<void>): void {
+    this.#bus.stayOpenFor(saving)
+  }
+
+  beforeTrim(save: () => Promise<void>): () => void {
+    this.#savers.add(save)
+    return () => void this.#savers.delete(save)
+  }
+
+  saveAll(): Promise<unknown> {
+    return Promise.all(Array.from(this.#savers, (save) => save()))
+  }
+
+  deferSave(save: () => void): (() => void) | undefined {
+    return this.#tail.gateway.saveLimit?.defer(save)
+  }
+
+  catchUp(signal: AbortSignal): Promise<void> {
+    return this.#track(retryRead(this.#tail, () => this.#tail.catchUp(signal), signal))
+  }
+
+  eventsFrom(lastEventId: number, signal: AbortSignal): ReadEvents {
+    const tail = this.#tail
+    let hasSynced = false
+    const read: ReadEvents = async (afterId, toId) => {
+      const { window, pages } = tail
+      const isInMemory = (): boolean => afterId + 1 >= window.ring.firstIdInMemory
+      // Another process may have trimmed what this one has in memory. A read of the log needs no such check, and must not wait for one
+      // while a burst is evicting.
+      if (!hasSynced && (isInMemory() || pages.has(afterId + 1))) {
+        await tail.sync(signal)
+        hasSynced = true
+      }
+      const page = isInMemory()
+        ? window.ring.slice(afterId, toId)
+        : await pages.load(afterId, Math.min(toId, window.ring.firstIdInMemory - 1), signal)
+      const events = page.filter(({ id }) => id > afterId && id <= toId)
+      const isNext = events[0]?.id === afterId + 1
+      // A backend may return expired events until it has deleted them. And a replaced log must not pass for an evicted event.
+      if (!isNext || tail.expiry?.isDue) await tail.sync(signal)
+      this.#bus.noteUse()
+      return isNext && tail.bounds?.epoch === window.epoch && tail.firstHeldId <= afterId + 1 ? events : []
+    }
+    return (afterId, toId) =>
+      this.#track(
+        retryRead(tail, () => read(afterId, toId), signal),
+        lastEventId,
+      )
+  }
+
+  beforeRelease(finish: (isReachable: boolean) => void): () => void {
+    this.#finishers.add(finish)
+    return () => void this.#finishers.delete(finish)
+  }
+
+  /** The pending publishes of a closed bus have settled. Waits for the projections whose states are at risk, and then ends all. */
+  async release(isReachable: boolean): Promise<void> {
+    // A projection hands over its last state only once its pending save has settled.
+    this.#releasing.abort()
+    const tail = this.#tail
+    const wait = (request: Promise<unknown>) => settlesInTime(tail.gateway.timeoutMs, request)
+    // Only the backend knows which events exceed the byte limit.
+    let needsSync = this.maxBytes < Infinity
+    while (isReachable && this.#finishers.size > 0) {
+      // One request leads to the next.
+      await tail.nextTurn()
+      const isHolding = tail.firstHeldId <= tail.trimmedIdOf(tail.epoch)
+      if (this.#reads.size === 0 || !tail.gateway.isAvailable || isHolding) break
+      // The next process can replay the ring, or held events, just as well.
+      const atRisk = [...this.#reads].filter(([, stateId]) => stateId + 1 < tail.window.earliestAvailableId)
+      if (atRisk.length > 0) isReachable = await wait(Promise.allSettled(atRisk.map(([read]) => read)))
+      else if (needsSync) {
+        needsSync = false
+        isReachable = await wait(tail.catchUp())
+      } else break
+    }
+    for (const finish of this.#finishers) finish(isReachable)
+  }
+
+  #log(): Required<Pick<SharedLog, 'loadState' | 'saveState'>> {
+    const { log } = this.#tail.gateway
+    if (log.loadState && log.saveState) return log as Required<SharedLog>
+    throw invalidLog('storeAs requires a log with loadState and saveState')
+  }
+
+  async #save(name: string, { data, lastEventId, epoch }: PlacedSnapshot): Promise<number> {
+    const log = this.#log()
+    const state = { json: toJson(data, MAX_STATE_DEPTH), lastEventId, epoch }
+    const { position } = this.#tail.window
+    const counted = this.#tail.gateway.saveLimit?.add(state.json.length)
+    try {
+      await this.#confirm('saveState', () => {
+        const response = log.saveState(name, state, position)
+        counted?.onSent(response)
+        return response
+      })
+    } catch (error) {
+      // During an outage, it may time out without a try.
+      counted?.onFailure()
+      throw error
+    }
+    return state.json.length
+  }
+
+  /** Waits while the requests ahead succeed. After a timeout, the request would still be sent, and its repeat would lengthen the line. */
+  #confirm<T>(what: string, request: () => Promise<T>): Promise<T> {
+    const { gateway } = this.#tail
+    // Retries start at the end of the line, and so could wait forever.
+    let firstTry: MovedAt | undefined
+    const send = (): Promise<T> => {
+      const response = request()
+      const movedAt = gateway.line?.add(response)
+      firstTry ??= movedAt
+      return response
+    }
+    return gateway.confirm(what, send, {
+      movedAt: () => firstTry?.() ?? -Infinity,
+      signal: this.#releasing.signal,
+    })
+  }
+
+  #track<T>(read: Promise<T>, stateId = -Infinity): Promise<T> {
+    this.#reads.set(read, stateId)
+    return read.finally(() => this.#reads.delete(read))
+  }
+}

@@ -1,0 +1,33 @@
+import { fieldsOf } from '../../messages.ts'
+import { SESSION_PARAMS } from '../../protocol.ts'
+import type { ProtocolVersion } from '../../versions.ts'
+
+/** The parameters that the agent last opened a session with, such as its directories and MCP servers. */
+export class SessionSettings {
+  readonly #values = new Map<string, string>()
+
+  get cwd(): unknown {
+    return JSON.parse(this.#values.get('cwd') ?? 'null')
+  }
+
+  apply(params: unknown, version: ProtocolVersion): void {
+    for (const [name, json] of settingsIn(params, version)) this.#values.set(name, json)
+  }
+
+  /** Whether a request to open the session asks for something else. An omitted parameter counts only if that means an empty list. */
+  differFrom(params: unknown, version: ProtocolVersion): boolean {
+    return settingsIn(params, version).some(([name, json]) => json !== (this.#values.get(name) ?? NONE))
+  }
+}
+
+const NONE = '[]'
+
+function settingsIn(given: unknown, { emptyIfOmitted }: ProtocolVersion): [name: string, json: string][] {
+  const params = { ...fieldsOf(given) }
+  for (const name of emptyIfOmitted) params[name] ??= []
+  return Object.entries(SESSION_PARAMS)
+    .filter(
+      ([name, kind]) => kind !== 'once' && name !== '_meta' && (params[name] ?? undefined) !== undefined,
+    )
+    .map(([name]) => [name, JSON.stringify(params[name])])
+}
