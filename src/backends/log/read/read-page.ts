@@ -34,7 +34,7 @@ export async function readEntries(
   afterId: number,
   toId: number,
 ): Promise<readonly LogEntry[]> {
-  if (!gateway.isAvailable) throw gateway.lastError
+  if (!gateway.isConnected) throw gateway.lastError
   const { health, log } = gateway
   const read = async () => checkPage(await gateway.inLine(log.read(afterId, toId)), afterId, toId)
   try {
@@ -43,7 +43,7 @@ export async function readEntries(
     return entries
   } catch (error) {
     if (gateway.classify(error) === 'fatal') health.onFailure('read', error, read)
-    else if (gateway.isAvailable) health.onRetry('read', error, read)
+    else if (gateway.isConnected) health.onRetry('read', error, read)
     throw error
   }
 }

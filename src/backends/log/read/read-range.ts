@@ -10,13 +10,13 @@ export async function readRange(tail: LogTail, afterId: number, toId: number): P
   const lastId = (inMemory[0]?.id ?? toId + 1) - 1
   const events: BusEvent[] = []
   for (let id = afterId; id < lastId;) {
-    const entries = await gateway.confirm('readHistory', () => readEntries(gateway, id, lastId))
+    const entries = await gateway.retryUntilTimeout('readHistory', () => readEntries(gateway, id, lastId))
     for (const entry of entries) {
       const event = readEntry(entry, window)
       if (event.id !== undefined) events.push(event)
     }
     id = entries.at(-1)?.id ?? lastId
   }
-  if (tail.expiry?.isDue) await gateway.confirm('readHistory', (timeout) => tail.sync(timeout))
+  if (tail.ageLimit?.isDue) await gateway.retryUntilTimeout('readHistory', (timeout) => tail.sync(timeout))
   return [...events, ...inMemory]
 }

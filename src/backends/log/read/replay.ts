@@ -13,7 +13,6 @@ import type { RingSpan } from '../../../core/retention/ring.ts'
 import { onAbort } from '../../../util/on-abort.ts'
 import type { WindowView } from './event-window.ts'
 import { PageLease } from './page-cache.ts'
-import { retryRead } from './retry-read.ts'
 import type { LogTail } from './tail.ts'
 
 const NO_EVENTS = {} as WindowView
@@ -44,7 +43,8 @@ export class LogReplay extends Replay {
   /** Begins at the subscriber's cursor, as soon as the log can be asked. Until then, live events are queued behind it. */
   async place(): Promise<void> {
     const tail = this.#tail
-    const { epoch: startEpoch, head: startHead, isStale } = tail
+    const { epoch: startEpoch, head: startHead, freshness } = tail
+    const isStale = freshness === 'stale'
     // The events of a stale bus belong in the replay.
     if (isStale || (this.reader.checkedOptions.lastEventId ?? 0) > startHead) this.reader.intake.hold()
     // An ended log no longer grows, so a replay that has no event to serve needs no request.
@@ -54,7 +54,7 @@ export class LogReplay extends Replay {
     const isKnown =
       this.reader.checkedOptions.epoch === startEpoch &&
       (this.reader.checkedOptions.lastEventId ?? 0) <= startHead
-    if (!this.#isUnchecked && !(isKnown && tail.isJustOpened && !isStale)) {
+    if (!this.#isUnchecked && !(isKnown && freshness === 'just-opened')) {
       await this.#request((signal) => (isStale ? tail.catchUp(signal) : tail.sync(signal)))
       if (this.done || this.#error) return
     }
@@ -124,7 +124,7 @@ export class LogReplay extends Replay {
   }
 
   protected override mayServe(): boolean {
-    return !this.#isUnchecked && !this.#tail.expiry?.isDue
+    return !this.#isUnchecked && !this.#tail.ageLimit?.isDue
   }
 
   /** Finds out which events the log has deleted. */
@@ -132,7 +132,7 @@ export class LogReplay extends Replay {
     const tail = this.#tail
     await this.#request((signal) => tail.sync(signal))
     this.#isUnchecked = false
-    this.#isRestExpired = tail.gateway.isClosed && tail.expiry?.isDue === true
+    this.#isRestExpired = tail.gateway.isClosed && tail.ageLimit?.isDue === true
     this.#wake()
   }
 
@@ -173,7 +173,7 @@ export class LogReplay extends Replay {
     this.#pending = new AbortController()
     const { signal } = this.#pending
     try {
-      return await retryRead(this.#tail, () => send(signal), signal)
+      return await this.#tail.recovery.retryRead(() => send(signal), signal)
     } catch (error) {
       if (gateway.classify(error) === 'fatal' && !gateway.isClosed) {
         this.#error = error

@@ -12,7 +12,7 @@ const CHECKS_PER_TICK = 100
 
 export interface Swept {
   readonly hasCustomDriver?: boolean
-  onChange(): void
+  check(): void
 }
 
 class Sweep {
@@ -49,7 +49,7 @@ class Sweep {
       if (dueTick > this.#tick || left-- === 0) break
       this.#due.delete(member)
       this.add(member)
-      member.onChange()
+      member.check()
     }
   }
 }

@@ -5,6 +5,7 @@
  * One loop does all of this in turn, so no reply is ever applied to a window that has changed since the request.
  *
  * The window is replaced if events are missing or the log has another epoch. `onRestart` then announces what is gone.
+ * `recovery.ts` decides what follows a failure.
  */
 
 import { withStoredRing } from '../../../bus-internals/stored-ring.ts'
@@ -14,19 +15,16 @@ import type { Rejection } from '../../../core/payload/draft.ts'
 import { sizeOf } from '../../../core/payload/encoding-cache.ts'
 import { afterTurn } from '../../../util/after-turn.ts'
 import { onAbort } from '../../../util/on-abort.ts'
-import type { Membership } from '../../../util/probe-group.ts'
-import { after, now } from '../../../util/timer.ts'
+import { now } from '../../../util/timer.ts'
 import { checkBounds, checkPage, type EpochBounds, isOfEpoch, readEntry } from '../entries.ts'
-import { BackendUnavailableError } from '../errors.ts'
 import type { CheckedLogOptions } from '../options.ts'
-import { type DriverBounds, type Gateway, retryDelay } from '../requests/gateway.ts'
-import { OutageTimer, PROLONGED_MS } from '../requests/outage.ts'
+import type { DriverBounds, Gateway } from '../requests/gateway.ts'
 import type { LogBounds, LogEntry, LogFollower, LogPosition } from '../shared-log.ts'
 import { AgeLimit } from './age-limit.ts'
 import { EventWindow } from './event-window.ts'
 import { PageCache } from './page-cache.ts'
 import { readPage } from './read-page.ts'
-import { joinSweep, leaveSweep, type Swept } from './sweep.ts'
+import { Recovery } from './recovery.ts'
 
 const MAX_BURST = 64
 const MAX_PAST_EPOCHS = 16
@@ -40,6 +38,14 @@ const ENDED_LOG_PRELOAD = 32
 /** The data of the resync frame for a replaced window. */
 export type Restart = StateResyncRequired['data'] & { readonly lastDeliveredId: number }
 
+/** How far `head` and `bounds` may lag, apart from an outage. */
+type Freshness =
+  /** The bus was opened in this turn of the event loop and has no event in memory, so its bounds are as fresh as another sync's. */
+  | 'just-opened'
+  | 'current'
+  /** No hints came while the bus was idle, and it has not caught up since, so `head` may be far behind. */
+  | 'stale'
+
 /** The bus, as its tail sees it. */
 interface TailListener {
   isPublishing(): boolean
@@ -48,7 +54,7 @@ interface TailListener {
   /** All events were read, and there will be no more. */
   onEnd(): void
   /** The log continues the window, so events can be published. */
-  onFollowing(): void
+  onVerified(): void
   onBroadcast(message: string): void
   /** Another program wrote an entry that is no event. */
   onRejection(rejection: Rejection): void
@@ -67,14 +73,8 @@ interface Waiter {
 
 export class LogTail implements LogFollower {
   readonly gateway: Gateway
-  /** The last sync found that the log continues the window, and the backend has been available since. */
-  isFollowing = false
-  /** No hints came while the bus was idle, and it has not caught up since, so `head` may be far behind. */
-  isStale = false
-  /** The last sync failed, as did those of other logs. Unless a hint or a caller asks for one, the next waits for its turn as a probe. */
-  isPaced = false
-  /** The bus was opened in this turn of the event loop and has no event in memory, so its bounds are as fresh as another sync's. */
-  isJustOpened = false
+  readonly recovery: Recovery
+  freshness: Freshness = 'current'
   /** The result of the last sync. */
   bounds: DriverBounds | undefined
   /** The options of the bus, with a larger ring that the log had when it was opened. */
@@ -82,12 +82,12 @@ export class LogTail implements LogFollower {
   window: EventWindow
   listener: TailListener | undefined
   /** Set with `maxAgeMs`. */
-  readonly expiry: AgeLimit | undefined
-  readonly outage: OutageTimer = new OutageTimer(this)
+  readonly ageLimit: AgeLimit | undefined
+  /** The loop is delivering hints, or waiting for a sync or a read. */
+  isBusy = false
   readonly #options: CheckedLogOptions
   /** Events delivered without yielding. They arrive hundreds at a time, which must not evict a fast subscriber. */
   readonly #burst: number
-  readonly #swept: Swept
   #pages: PageCache | undefined
   #sinceYield = 0
   #hints: LogEntry[] = []
@@ -96,28 +96,17 @@ export class LogTail implements LogFollower {
   #waiters: Set<Waiter> | undefined
   /** Those of the sync that is in flight. */
   #syncWaiters: ReadonlySet<Waiter> | undefined
-  #isBusy = false
   #isIdle = true
-  #isInSweep = false
-  /** No sync was sent since the last call of `check`. */
-  #isCheckDue = false
-  #isChecking = false
   #caughtUpAt = 0
-  /** The connection was lost since the last sync was sent. The backend may be back already, with an older copy of the log. */
-  #isInterrupted = false
-  #failures = 0
-  #cancelRetry: (() => void) | undefined
-  /** Set while syncs fail. */
-  #probing: Membership | undefined
 
   constructor(gateway: Gateway, options: CheckedLogOptions) {
     this.gateway = gateway
     this.#options = this.limits = options
-    this.#swept = { hasCustomDriver: !gateway.log.backgroundContext, onChange: () => this.check() }
+    this.recovery = new Recovery(this, options.checkIntervalMs)
     this.#burst = Math.max(1, Math.min(MAX_BURST, Math.floor((options.maxQueued ?? DEFAULT_MAX_QUEUED) / 4)))
     this.window = new EventWindow(options, { epoch: '', inheritedId: 0 }, 0)
     const { maxAgeMs } = options
-    this.expiry = maxAgeMs < Infinity ? new AgeLimit(maxAgeMs, () => this.check()) : undefined
+    this.ageLimit = maxAgeMs < Infinity ? new AgeLimit(maxAgeMs, () => this.recovery.check()) : undefined
   }
 
   get epoch(): string {
@@ -142,11 +131,6 @@ export class LogTail implements LogFollower {
   get firstHeldId(): number {
     const { firstId, firstHeldId = firstId } = this.bounds as LogBounds
     return firstHeldId
-  }
-
-  /** Whether the backend is connected, and the last request to follow the log succeeded. */
-  get isHealthy(): boolean {
-    return this.isFollowing && this.#failures === 0
   }
 
   /** The events of this epoch that are older than the window. Created on first use. */
@@ -174,40 +158,21 @@ export class LogTail implements LogFollower {
     this.#wake()
   }
 
-  /** Like `onChange`, for a sync that nobody waits for. It lets other requests go first. */
-  check(): void {
-    this.#isCheckDue = true
-    if (!this.gateway.log.checkQueue) this.onChange()
-    else if (!this.#isChecking) void this.gateway.inBackground(() => this.#checkWhileDue())
-  }
-
   onBroadcast(message: string): void {
     this.listener?.onBroadcast(message)
   }
 
   onAvailable(): void {
-    this.gateway.setAvailable(true)
+    this.gateway.setConnected(true)
     // A bus that is being opened asks for its first sync itself.
     if (!this.bounds) return
     if (this.listener?.isPublishing()) this.onChange()
-    else this.check()
+    else this.recovery.check()
   }
 
   onUnavailable(error: unknown): void {
-    this.gateway.setAvailable(false, error)
-    this.#isInterrupted = true
-    this.#stopFollowing(error)
-  }
-
-  onProlongedOutage(): void {
-    const { gateway } = this
-    gateway.health.onFailure(
-      'follow',
-      new BackendUnavailableError('reading the log', PROLONGED_MS, gateway.lastError),
-    )
-    // Without a safety check, nothing else would repeat a refused request.
-    const isChecked = this.#isInSweep && this.#options.checkIntervalMs <= PROLONGED_MS
-    if (gateway.isAvailable && !this.isFollowing && !isChecked && !this.isPaced) this.check()
+    this.gateway.setConnected(false, error)
+    this.recovery.onDisconnect(error)
   }
 
   /**
@@ -233,25 +198,22 @@ export class LogTail implements LogFollower {
     if (isIdle === this.#isIdle || this.gateway.isClosed) return
     this.#isIdle = isIdle
     if (!isIdle && this.#lacksHints) {
-      this.isStale = now() - this.#caughtUpAt > FRESH_MS
+      if (now() - this.#caughtUpAt > FRESH_MS) this.freshness = 'stale'
       this.onChange()
-    } else if (!isIdle && this.isPaced) this.onChange()
+    } else if (!isIdle && this.recovery.isPaced) this.onChange()
     this.gateway.log.setIdle?.(isIdle)
     this.#updateSweep()
   }
 
   close(): Promise<void> {
-    this.isFollowing = false
     this.listener = undefined
-    this.#cancelRetry?.()
-    this.#stopProbing()
+    this.recovery.stop()
     this.setIdle(true)
-    this.expiry?.stop()
+    this.ageLimit?.stop()
     this.window.ring.clear()
     this.#pages?.close()
     const closing = this.gateway.close()
     this.#updateSweep()
-    this.outage.stop()
     return closing.then(() => {
       // A closed driver need not settle its requests, and a replay would wait for them forever.
       for (const waiter of [...(this.#syncWaiters ?? []), ...(this.#waiters ?? [])])
@@ -266,35 +228,8 @@ export class LogTail implements LogFollower {
 
   /** An idle bus goes without the safety check only while hints keep it current. */
   #updateSweep(): void {
-    const mayFallBehind = !this.hasEnded && (this.#lacksHints || !this.isFollowing)
-    const needsCheck = !this.gateway.isClosed && !this.isPaced && (!this.#isIdle || mayFallBehind)
-    if (needsCheck === this.#isInSweep) return
-    this.#isInSweep = needsCheck
-    if (needsCheck) joinSweep(this.#swept, this.#options.checkIntervalMs)
-    else leaveSweep(this.#swept, this.#options.checkIntervalMs)
-  }
-
-  async #checkWhileDue(): Promise<void> {
-    const isDue = (): boolean => this.#isCheckDue && !this.gateway.isClosed
-    this.#isChecking = true
-    while (isDue()) {
-      await this.#inTurn(async () => {
-        // `#syncAndRead` reports a failure, and retries.
-        if (isDue()) await this.catchUp().catch(() => {})
-      })
-    }
-    this.#isChecking = false
-  }
-
-  #inTurn(check: () => Promise<void>): Promise<void> {
-    const onStall = (): void => {
-      if (this.gateway.isClosed) return
-      this.outage.expire()
-      // Only a sync ends the outage.
-      this.#isCheckDue = true
-    }
-    const { log, line } = this.gateway
-    return log.checkQueue?.run(check, onStall, !this.isHealthy, line?.movedAt) ?? check()
+    const mayFallBehind = !this.hasEnded && (this.#lacksHints || !this.recovery.isVerified)
+    this.recovery.setSwept(!this.#isIdle || mayFallBehind)
   }
 
   #wait(needsRead: boolean, signal: AbortSignal | undefined): Promise<void> {
@@ -314,11 +249,11 @@ export class LogTail implements LogFollower {
   }
 
   #wake(): void {
-    if (!this.#isBusy) void this.#run()
+    if (!this.isBusy) void this.#run()
   }
 
   async #run(): Promise<void> {
-    this.#isBusy = true
+    this.isBusy = true
     do {
       await this.#deliverHints()
       // The rest does not continue the window. It is older than the next sync, whose read will bring it.
@@ -333,7 +268,7 @@ export class LogTail implements LogFollower {
       else if (waiters) await this.gateway.inBackground(() => this.#syncAndRead(waiters))
     } while (this.#hints.length > 0 || this.#waiters)
     this.#syncWaiters = undefined
-    this.#isBusy = false
+    this.isBusy = false
   }
 
   /** Stops at a hint that does not continue the window, or as soon as the hints that were there at the call are done. */
@@ -353,65 +288,36 @@ export class LogTail implements LogFollower {
   /** Whether the entry is the next one, or one that was delivered before. */
   #continuesWindow(entry: LogEntry): boolean {
     const { window, head } = this
-    if (!this.isFollowing || !isOfEpoch(entry, window)) return false
+    if (!this.recovery.isVerified || !isOfEpoch(entry, window)) return false
     // Another event under the last ID means that an older copy of the log has taken over.
     return entry.id === head ? entry.dedupKey === window.dedupKey : entry.id <= head + 1
   }
 
   async #syncAndRead(waiters: ReadonlySet<Waiter>): Promise<void> {
-    this.#cancelRetry?.()
     // This will fail without any I/O. A caller that retries at once must not keep the backend from reconnecting.
-    if (!this.gateway.isAvailable) await this.nextTurn()
-    this.#isInterrupted = this.#isCheckDue = false
+    if (!this.gateway.isConnected) await this.nextTurn()
+    this.recovery.onSyncSent()
     try {
       await this.#sync()
       // Replays begin before the read, which could otherwise overflow their subscribers' queues.
       for (const waiter of waiters) if (!waiter.needsRead) waiter.resolve()
       await this.#readToLastId()
-      this.#failures = 0
-      this.#stopProbing()
-      if (this.isFollowing) {
-        this.outage.stop()
-        this.gateway.health.onSuccess('follow')
-      }
-      this.isStale = false
+      this.recovery.onCaughtUp()
+      if (this.freshness === 'stale') this.freshness = 'current'
       this.#caughtUpAt = now()
       if (this.hasEnded) this.listener?.onEnd()
       for (const waiter of waiters) waiter.resolve()
     } catch (error) {
-      const { gateway } = this
-      gateway.lastError = error
+      this.gateway.lastError = error
       // Only the backend knows which events have expired. Those that have not can be read from it again.
-      if (this.expiry?.isDue) {
+      if (this.ageLimit?.isDue) {
         this.window.ring.trim(this.head)
         this.#pages?.clear()
       }
-      if (gateway.isAvailable) this.#startProbing(error)
-      if (gateway.classify(error) === 'fatal') this.#stopFollowing(error)
-      else if (gateway.isAvailable) {
-        if (!this.isPaced) this.#cancelRetry = after(retryDelay(this.#failures), () => this.onChange())
-        this.#failures++
-        gateway.health.onRetry('follow', error)
-      }
+      this.recovery.onError(error)
       for (const waiter of waiters) waiter.reject(error)
     }
     this.#updateSweep()
-  }
-
-  #startProbing(error: unknown): void {
-    this.#probing ??= this.gateway.startProbing(
-      'follow',
-      error,
-      () => this.#inTurn(() => this.catchUp()),
-      () => this.isPaced && !this.#isBusy,
-    )
-    this.isPaced = this.#probing.isCrowded()
-  }
-
-  #stopProbing(): void {
-    this.#probing?.leave()
-    this.#probing = undefined
-    this.isPaced = false
   }
 
   async #sync(): Promise<void> {
@@ -425,8 +331,8 @@ export class LogTail implements LogFollower {
     const isSameLog = bounds.epoch === this.epoch
     // They may hold events that the log has already trimmed.
     if (isSameLog) await this.#deliverHints()
-    this.#checkAvailable()
-    this.expiry?.onSync(bounds, sentAt, isSameLog ? this.head : 0)
+    this.#throwIfDisconnected()
+    this.ageLimit?.onSync(bounds, sentAt, isSameLog ? this.head : 0)
 
     if (!this.bounds) this.limits = withStoredRing(this.#options, this.gateway.log.storedRing)
     const { firstId, firstIdWithinBytes = firstId, lastId, ended } = bounds
@@ -435,8 +341,10 @@ export class LogTail implements LogFollower {
       const head = ended ? Math.max(lastId - ENDED_LOG_PRELOAD, earliestId - 1) : lastId
       this.window = new EventWindow(this.limits, bounds, head)
       // A custom log may live in this process, and so change within a turn.
-      this.isJustOpened = !this.#swept.hasCustomDriver
-      if (this.isJustOpened) afterTurn(() => (this.isJustOpened = false))
+      if (!this.recovery.hasCustomDriver) {
+        this.freshness = 'just-opened'
+        afterTurn(() => this.#endJustOpened())
+      }
     } else if (!isSameLog) this.#restart('epoch_reset', bounds, earliestId)
     else if (firstId > this.head + 1) this.#restart('ring_evicted', bounds, firstId)
     const lost = bounds.lostHolds?.filter((name) => !this.bounds?.lostHolds?.includes(name))
@@ -447,15 +355,19 @@ export class LogTail implements LogFollower {
     this.window.firstRetainedId = Math.max(firstId, Math.min(firstIdWithinBytes, this.head + 1))
     if (this.head === lastId) this.window.dedupKey ||= bounds.lastDedupKey ?? ''
     if (lost?.length) this.listener?.onLostHolds(lost)
-    if (this.isFollowing) return
-    this.isFollowing = true
-    this.listener?.onFollowing()
+    if (this.recovery.isVerified) return
+    this.recovery.onSynced()
+    this.listener?.onVerified()
+  }
+
+  #endJustOpened(): void {
+    if (this.freshness === 'just-opened') this.freshness = 'current'
   }
 
   async #boundsSince(seen: LogPosition): Promise<DriverBounds> {
     const { log } = this.gateway
     const { maxRingBytes, maxAgeMs } = this.#options
-    const age = this.expiry ? ([maxAgeMs] as const) : ([] as const)
+    const age = this.ageLimit ? ([maxAgeMs] as const) : ([] as const)
     return checkBounds(await this.#request(() => log.sync(seen, freshEpoch(), maxRingBytes, ...age)))
   }
 
@@ -470,7 +382,7 @@ export class LogTail implements LogFollower {
       if (entries.length === 0) await this.#skipTo(lastId)
       for (const entry of entries) {
         if (this.#sinceYield >= this.#burst) await this.#yield()
-        this.#checkAvailable()
+        this.#throwIfDisconnected()
         const event = readEntry(entry, this.window)
         if (event.id === undefined) {
           await this.#skipTo(entry.id, event)
@@ -496,18 +408,19 @@ export class LogTail implements LogFollower {
   }
 
   #request<T>(send: () => Promise<T>): Promise<T> {
-    this.#checkAvailable()
-    this.outage.start()
+    this.#throwIfDisconnected()
+    const { outage } = this.recovery
+    outage.start()
     const sentAt = now()
     const request = send()
     const movedAt = this.gateway.line?.add(request)
     // A bus that has lost its connection or failed is out of date, whatever it waits for now.
-    if (movedAt && this.isHealthy) this.outage.start(() => Math.max(sentAt, movedAt()))
+    if (movedAt && this.recovery.state === 'following') outage.start(() => Math.max(sentAt, movedAt()))
     return request
   }
 
-  #checkAvailable(): void {
-    if (!this.gateway.isAvailable || this.#isInterrupted) throw this.gateway.lastError
+  #throwIfDisconnected(): void {
+    if (this.recovery.state === 'disconnected') throw this.gateway.lastError
   }
 
   #yield(): Promise<void> {
@@ -517,11 +430,11 @@ export class LogTail implements LogFollower {
 
   #deliver(event: BusEvent, dedupKey: string): void {
     this.#sinceYield++
-    this.isJustOpened = false
-    this.outage.stop()
+    this.#endJustOpened()
+    this.recovery.outage.stop()
     const bytes = this.limits.measured ? sizeOf(event) : 0
     this.window.append(event, bytes, dedupKey)
-    this.expiry?.onEvent()
+    this.ageLimit?.onEvent()
     this.listener?.onEvent(event, bytes, dedupKey)
   }
 
@@ -534,12 +447,5 @@ export class LogTail implements LogFollower {
     }
     this.window = new EventWindow(this.limits, epoch, earliestAvailableId - 1)
     this.listener?.onRestart({ reason, lastDeliveredId, earliestAvailableId, epoch: epoch.epoch })
-  }
-
-  #stopFollowing(error: unknown): void {
-    this.isFollowing = false
-    if (!this.gateway.isClosed) this.outage.start()
-    this.gateway.health.onFailure('follow', error)
-    this.listener?.onFailure(error)
   }
 }

@@ -1,4 +1,4 @@
-/* A driver as one bus uses it: whether it is available, and how long and how often a request is tried. */
+/* A driver as one bus uses it: whether it is connected, and how long and how often a request is tried. */
 
 import type { StoredRing } from '../../../bus-internals/stored-ring.ts'
 import { type AsyncContext, callDirectly } from '../../../util/async-context.ts'
@@ -65,7 +65,8 @@ export class Gateway {
   readonly health: Health = new Health(this)
   readonly timeoutMs: number
   readonly inBackground: AsyncContext
-  isAvailable = false
+  /** What the driver last said about its connection. Its requests may fail all the same. */
+  isConnected = false
   isClosed = false
   /** The cause of the last failure, until a request succeeds. */
   lastError: unknown
@@ -102,15 +103,15 @@ export class Gateway {
     return this.log.classify?.(error) ?? 'unknown'
   }
 
-  setAvailable(isAvailable: boolean, error?: unknown): void {
-    this.isAvailable = isAvailable && !this.isClosed
+  setConnected(isConnected: boolean, error?: unknown): void {
+    this.isConnected = isConnected && !this.isClosed
     this.lastError = error
     for (const wake of this.#waiting) wake()
   }
 
   /** To be called in the context of a caller that needs the backend. */
   followSettings(): void {
-    if (!this.isAvailable && !this.isClosed) this.log.followSettings?.(this.lastError)
+    if (!this.isConnected && !this.isClosed) this.log.followSettings?.(this.lastError)
   }
 
   /** Probes in turn with the other logs that have this fault. A custom driver does not name its backend, so its error stands for that. */
@@ -118,7 +119,7 @@ export class Gateway {
     const { failureDomain } = this.log
     const cause = failureDomain ? this.classify(error) === 'fatal' : signatureOf(error)
     return joinProbeGroup(failureDomain ?? CUSTOM_BACKENDS, `${ability} ${cause}`, {
-      isReady: () => this.isAvailable && isReady(),
+      isReady: () => this.isConnected && isReady(),
       probe: () => this.inBackground(probe),
     })
   }
@@ -131,14 +132,14 @@ export class Gateway {
   async retry<T>(request: () => Promise<T>, signal?: AbortSignal, isPaced?: () => boolean): Promise<T> {
     this.followSettings()
     for (let failures = 0; !this.isClosed && !signal?.aborted;) {
-      if (this.isAvailable && failures > 0 && isPaced?.()) await sleep(retryDelay(failures++))
-      else if (this.isAvailable) {
+      if (this.isConnected && failures > 0 && isPaced?.()) await sleep(retryDelay(failures++))
+      else if (this.isConnected) {
         try {
           return await request()
         } catch (error) {
           if (this.classify(error) === 'fatal') throw error
           this.lastError = error ?? this.lastError
-          if (this.isAvailable && !signal?.aborted) await sleep(retryDelay(failures++))
+          if (this.isConnected && !signal?.aborted) await sleep(retryDelay(failures++))
         }
       } else if (this.classify(this.lastError) === 'fatal') break
       else await this.#nextChange(signal)
@@ -146,7 +147,7 @@ export class Gateway {
     throw this.lastError
   }
 
-  /** Resolves when the availability is set, or the signal aborts. */
+  /** Resolves when the driver reports on its connection, or the signal aborts. */
   #nextChange(signal: AbortSignal | undefined): Promise<void> {
     return new Promise((resolve) => {
       const wake = () => {
@@ -160,7 +161,7 @@ export class Gateway {
   }
 
   /** Like `retry`, but rejects with `BackendUnavailableError` after `timeoutMs`. `what` names the operation. */
-  confirm<T>(
+  retryUntilTimeout<T>(
     what: string,
     request: (timeout: AbortSignal) => Promise<T>,
     extension: Extension = {},
@@ -190,7 +191,7 @@ export class Gateway {
   #whyNotOpened(cause: unknown): string {
     const { backendName = 'the backend' } = this.log
     if (!cause) return `could not open the bus, because ${backendName} did not respond`
-    return this.isAvailable
+    return this.isConnected
       ? `could not open the bus on ${backendName}`
       : `could not connect to ${backendName}`
   }
@@ -198,7 +199,7 @@ export class Gateway {
   async close(): Promise<void> {
     this.isClosed = true
     this.health.stop()
-    this.setAvailable(false, this.lastError)
+    this.setConnected(false, this.lastError)
     try {
       await this.log.close?.()
     } catch {

@@ -25,7 +25,8 @@ interface Prober {
 }
 
 export class Health {
-  isAvailable = true
+  /** The last diagnostic was `backend_unavailable`. */
+  hasReportedOutage = false
   onChange: ((diagnostic: BackendDiagnostic) => void) | undefined
   /** Created on first use: a process may have thousands of buses. */
   #faults: Map<Ability, Fault> | undefined
@@ -56,17 +57,17 @@ export class Health {
         if (this.#faults?.get(ability) === fault) this.onSuccess(ability)
       })
     }
-    if (!this.isAvailable) return
-    this.isAvailable = false
+    if (this.hasReportedOutage) return
+    this.hasReportedOutage = true
     this.onChange?.({ type: 'backend_unavailable', error })
   }
 
   onSuccess(ability: Ability): void {
     const faults = this.#faults
     faults?.get(ability)?.probing?.leave()
-    if (!faults?.delete(ability) || this.isAvailable || this.#isStopped) return
+    if (!faults?.delete(ability) || !this.hasReportedOutage || this.#isStopped) return
     for (const { attempts } of faults.values()) if (attempts >= MAX_FAILED_ATTEMPTS) return
-    this.isAvailable = true
+    this.hasReportedOutage = false
     this.onChange?.({ type: 'backend_available' })
   }
 

@@ -26,7 +26,7 @@ export class EphemeralRelay {
 
   async send(event: EphemeralEvent): Promise<void> {
     const gateway = this.#gateway
-    if (!gateway.isAvailable || this.#pendingLength > MAX_PENDING_LENGTH) return
+    if (!gateway.isConnected || this.#pendingLength > MAX_PENDING_LENGTH) return
     const message = this.#prefix + envelopeJson(event)
     this.#pendingLength += message.length
     try {

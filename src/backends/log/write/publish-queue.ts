@@ -93,7 +93,7 @@ export class PublishQueue {
     this.#options = options
     this.#deadlines = new PublishDeadlines(options.timeoutMs, MAX_BATCH_LENGTH, {
       server: () => tail.gateway.log.failureDomain,
-      readMovedAt: () => tail.outage.movedAt,
+      readMovedAt: () => tail.recovery.outage.movedAt,
       oldest: () => this.#pending.values().next().value?.ticket,
       expire: (time) => this.#expire(time),
     })
@@ -195,16 +195,16 @@ export class PublishQueue {
 
   /** A publish or the end was rejected. */
   reportLoss(error: unknown): void {
-    const { gateway, isFollowing } = this.#tail
+    const { gateway, recovery } = this.#tail
     this.#lastLossAt = now()
-    if (isFollowing) gateway.health.onFailure('store', error, () => this.#checkWritable())
+    if (recovery.isVerified) gateway.health.onFailure('store', error, () => this.#checkWritable())
     else gateway.health.onFailure('follow', error)
   }
 
   async #checkWritable(): Promise<void> {
-    const { log, isAvailable } = this.#tail.gateway
+    const { log, isConnected } = this.#tail.gateway
     // A batch in flight is the better test.
-    if (!isAvailable || this.#batch) throw this.#lastError
+    if (!isConnected || this.#batch) throw this.#lastError
     if (log.checkWritable) await log.checkWritable()
     else if (now() - this.#lastLossAt < ASSUME_WRITABLE_MS) throw this.#lastError
     else await this.#tail.sync()
@@ -212,7 +212,7 @@ export class PublishQueue {
   }
 
   #add(json: string | undefined, key: string): Promise<BusEvent | undefined> {
-    if (!this.#tail.gateway.isAvailable && this.#unsent.length >= MAX_WAITING) {
+    if (!this.#tail.gateway.isConnected && this.#unsent.length >= MAX_WAITING) {
       return Promise.reject(this.#timeoutOf(json))
     }
     const outcome = new Promise<BusEvent | undefined>((resolve, reject) => {
@@ -229,7 +229,7 @@ export class PublishQueue {
 
   #flush(): void {
     if (this.#batch !== undefined || this.#unsent.length === 0) return
-    if (this.#tail.isFollowing) {
+    if (this.#tail.recovery.isVerified) {
       void this.#send(this.#takeUnsent())
       this.#shedExcess()
     } else {
@@ -301,7 +301,7 @@ export class PublishQueue {
       this.#lastError = error
       if (this.#batch === batch) this.#deadlines.onFailure()
       isUnknown ||= kind === 'unknown'
-      if (gateway.isAvailable) {
+      if (gateway.isConnected) {
         gateway.health.onRetry('store', error, () => this.#checkWritable())
         await sleep(retryDelay(this.#failures++))
       }
@@ -364,7 +364,7 @@ export class PublishQueue {
   #sendRest(batch: Batch): void {
     if (this.#batch !== batch || batch.firstId > 0) return
     const rest = batch.publishes.filter((publish) => this.#pending.has(publish))
-    if (rest.length > 0 && this.#tail.isFollowing) void this.#send(rest)
+    if (rest.length > 0 && this.#tail.recovery.isVerified) void this.#send(rest)
     else this.#requeue(rest)
   }
 
@@ -401,7 +401,7 @@ export class PublishQueue {
       await tail.gateway.retry(
         () => tail.catchUp(),
         undefined,
-        () => tail.isPaced && this.#pending.size === 0,
+        () => tail.recovery.isPaced && this.#pending.size === 0,
       )
     } catch (error) {
       return this.#abandon(batch, error)

@@ -5,7 +5,6 @@ import type { PlacedSnapshot } from '../../../extensions/snapshot/snapshot.ts'
 import { MAX_STATE_DEPTH, toJson } from '../../../util/json-depth.ts'
 import { invalidLog } from '../errors.ts'
 import { type CheckedLogOptions, maxEntriesOf } from '../options.ts'
-import { retryRead } from '../read/retry-read.ts'
 import type { LogTail } from '../read/tail.ts'
 import type { MovedAt } from '../requests/request-line.ts'
 import { settlesInTime } from '../requests/timeout.ts'
@@ -63,13 +62,13 @@ export class LogStates implements StateLog {
 
   loadPosition(name: string): Promise<StoredPosition | null> {
     const log = this.#tail.gateway.log as Required<SharedLog>
-    return this.#confirm('loadState', () => log.loadState(name))
+    return this.#request('loadState', () => log.loadState(name))
   }
 
   swapPosition(name: string, expected: string | null, next: StoredPosition): Promise<StoredPosition | null> {
     const log = this.#tail.gateway.log as Required<SharedLog>
     const { position } = this.#tail.window
-    return this.#confirm('swapState', () => log.swapState(name, next, position, expected))
+    return this.#request('swapState', () => log.swapState(name, next, position, expected))
   }
 
   reserve(name: string): void {
@@ -87,7 +86,7 @@ export class LogStates implements StateLog {
 
   async load(name: string): Promise<PlacedSnapshot | null> {
     const log = this.#log()
-    const state = await this.#track(this.#confirm('loadState', () => log.loadState(name)))
+    const state = await this.#track(this.#request('loadState', () => log.loadState(name)))
     if (!state) return null
     try {
       return { data: JSON.parse(state.json), lastEventId: state.lastEventId, epoch: state.epoch }
@@ -122,7 +121,7 @@ export class LogStates implements StateLog {
   }
 
   catchUp(signal: AbortSignal): Promise<void> {
-    return this.#track(retryRead(this.#tail, () => this.#tail.catchUp(signal), signal))
+    return this.#track(this.#tail.recovery.retryRead(() => this.#tail.catchUp(signal), signal))
   }
 
   eventsFrom(lastEventId: number, signal: AbortSignal): ReadEvents {
@@ -143,13 +142,13 @@ export class LogStates implements StateLog {
       const events = page.filter(({ id }) => id > afterId && id <= toId)
       const isNext = events[0]?.id === afterId + 1
       // A backend may return expired events until it has deleted them. And a replaced log must not pass for an evicted event.
-      if (!isNext || tail.expiry?.isDue) await tail.sync(signal)
+      if (!isNext || tail.ageLimit?.isDue) await tail.sync(signal)
       this.#bus.noteUse()
       return isNext && tail.bounds?.epoch === window.epoch && tail.firstHeldId <= afterId + 1 ? events : []
     }
     return (afterId, toId) =>
       this.#track(
-        retryRead(tail, () => read(afterId, toId), signal),
+        tail.recovery.retryRead(() => read(afterId, toId), signal),
         lastEventId,
       )
   }
@@ -171,7 +170,7 @@ export class LogStates implements StateLog {
       // One request leads to the next.
       await tail.nextTurn()
       const isHolding = tail.firstHeldId <= tail.trimmedIdOf(tail.epoch)
-      if (this.#reads.size === 0 || !tail.gateway.isAvailable || isHolding) break
+      if (this.#reads.size === 0 || !tail.gateway.isConnected || isHolding) break
       // The next process can replay the ring, or held events, just as well.
       const atRisk = [...this.#reads].filter(([, stateId]) => stateId + 1 < tail.window.earliestAvailableId)
       if (atRisk.length > 0) isReachable = await wait(Promise.allSettled(atRisk.map(([read]) => read)))
@@ -195,7 +194,7 @@ export class LogStates implements StateLog {
     const { position } = this.#tail.window
     const counted = this.#tail.gateway.saveLimit?.add(state.json.length)
     try {
-      await this.#confirm('saveState', () => {
+      await this.#request('saveState', () => {
         const response = log.saveState(name, state, position)
         counted?.onSent(response)
         return response
@@ -209,7 +208,7 @@ export class LogStates implements StateLog {
   }
 
   /** Waits while the requests ahead succeed. After a timeout, the request would still be sent, and its repeat would lengthen the line. */
-  #confirm<T>(what: string, request: () => Promise<T>): Promise<T> {
+  #request<T>(what: string, request: () => Promise<T>): Promise<T> {
     const { gateway } = this.#tail
     // Retries start at the end of the line, and so could wait forever.
     let firstTry: MovedAt | undefined
@@ -219,7 +218,7 @@ export class LogStates implements StateLog {
       firstTry ??= movedAt
       return response
     }
-    return gateway.confirm(what, send, {
+    return gateway.retryUntilTimeout(what, send, {
       movedAt: () => firstTry?.() ?? -Infinity,
       signal: this.#releasing.signal,
     })

@@ -51,11 +51,11 @@ export async function trimLog(
   const { gateway } = tail
   const { log } = gateway
   if (!log.trim) throw unsupported('trim', 'a log with trim')
-  await gateway.confirm('trim', (timeout) => tail.catchUp(timeout))
+  await gateway.retryUntilTimeout('trim', (timeout) => tail.catchUp(timeout))
   const id = target.lastId()
-  await gateway.confirm('trim', saveStates)
+  await gateway.retryUntilTimeout('trim', saveStates)
   if (!force) await awaitStates(tail, id, isClosing)
-  await gateway.confirm('trim', async (timeout) => {
+  await gateway.retryUntilTimeout('trim', async (timeout) => {
     const result = await log.trim?.(tail.epoch, target.lastId())
     await tail.catchUp(timeout)
     if (result === 'epoch') throw createError('backend_unavailable', 'the log has another epoch')
@@ -66,7 +66,10 @@ async function awaitStates(tail: LogTail, toId: number, isClosing: () => boolean
   const { gateway } = tail
   const startedAt = now()
   for (;;) {
-    const stored = await gateway.confirm('trim', async () => (await gateway.log.listStates?.()) ?? [])
+    const stored = await gateway.retryUntilTimeout(
+      'trim',
+      async () => (await gateway.log.listStates?.()) ?? [],
+    )
     const { epoch, inheritedId } = tail.bounds as LogBounds
     const states = stored.map((state) =>
       state.epoch === epoch ? state : { ...state, lastEventId: Math.min(state.lastEventId, inheritedId) },
