@@ -3,15 +3,11 @@
  * second in a hidden page.
  */
 
+import { builtinModule } from './builtin-module.ts'
 import { after } from './timer.ts'
 
 interface Scheduler {
   yield?(): Promise<void>
-}
-
-interface Runtime {
-  readonly navigator?: { readonly userAgent?: string }
-  readonly process?: { getBuiltinModule?(id: string): { readonly scheduler?: Scheduler } | undefined }
 }
 
 let waiting: Set<() => void> | undefined
@@ -29,11 +25,12 @@ export function afterTurn(task: () => void): void {
 
 /** Cloudflare Workers drop the callbacks of a request with its response. The user agent is their documented means of detection. */
 export function dropsTurns(): boolean {
-  return (globalThis as Runtime).navigator?.userAgent === 'Cloudflare-Workers'
+  return globalThis.navigator?.userAgent === 'Cloudflare-Workers'
 }
 
 function schedule(): void {
-  scheduler ??= findNodeScheduler() ?? {}
+  // Much cheaper than a channel, and also there under jsdom, which has no channels.
+  scheduler ??= builtinModule<{ scheduler?: Scheduler }>('timers/promises')?.scheduler ?? {}
   keepsTurns ??= !dropsTurns()
   // Otherwise each task starts its own timer, since that of an earlier one may never fire.
   isScheduled = (scheduler.yield !== undefined || typeof MessageChannel === 'function') && keepsTurns
@@ -47,17 +44,6 @@ function schedule(): void {
       runWaiting()
     }
     port2.postMessage(undefined)
-  }
-}
-
-/** Much cheaper than a channel, and also there under jsdom, which has no channels. */
-function findNodeScheduler(): Scheduler | undefined {
-  const runtime = globalThis as Runtime
-  try {
-    return runtime.process?.getBuiltinModule?.('timers/promises')?.scheduler
-  } catch {
-    // Edge runtimes have a `process` whose methods throw.
-    return undefined
   }
 }
 

@@ -6,6 +6,8 @@
  * context.
  */
 
+import { builtinModule } from './builtin-module.ts'
+
 /** Calls `callback` in a captured context, and returns its result. */
 export type AsyncContext = <Args extends unknown[], Result>(
   callback: (...args: Args) => Result,
@@ -22,7 +24,6 @@ interface AsyncHooks {
 }
 
 interface Runtime {
-  readonly process?: { getBuiltinModule?(id: string): AsyncHooks | undefined }
   /** A global in the edge runtime of Next.js. */
   readonly AsyncLocalStorage?: { snapshot?(): AsyncContext }
 }
@@ -49,13 +50,9 @@ function contextOf(resource: AsyncResource | undefined): AsyncContext {
 
 function findCapture(): () => AsyncResource | undefined {
   const runtime = globalThis as Runtime
-  try {
-    // Not `AsyncLocalStorage.snapshot()`, which takes twenty times as long.
-    const Resource = runtime.process?.getBuiltinModule?.('async_hooks')?.AsyncResource
-    if (Resource) return () => new Resource('resumable-bus')
-  } catch {
-    // Edge runtimes have a `process` whose methods throw.
-  }
+  // Not `AsyncLocalStorage.snapshot()`, which takes twenty times as long.
+  const Resource = builtinModule<AsyncHooks>('async_hooks')?.AsyncResource
+  if (Resource) return () => new Resource('resumable-bus')
   const snapshot = runtime.AsyncLocalStorage?.snapshot?.bind(runtime.AsyncLocalStorage)
   if (!snapshot) return () => undefined
   return () => {

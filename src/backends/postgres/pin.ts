@@ -1,11 +1,8 @@
 /* Finds the pool behind a Proxy, and tells where and as whom it logs in. */
 
+import { builtinModule } from '../../util/builtin-module.ts'
 import { type Login, PinnedClient } from '../log/driver-kit/pinned-client.ts'
 import { type Pool, type PoolModel, settingsOf } from './pool.ts'
-
-interface Runtime {
-  readonly process?: { getBuiltinModule?(id: 'util'): { types: { isProxy(value: unknown): boolean } } }
-}
 
 /** The settings as `pg` has resolved them from the options, the connection string and the environment. */
 interface Resolved {
@@ -24,12 +21,8 @@ export function pinPool(given: Pool): PinnedClient<PoolModel> {
 
 /** False if the runtime cannot tell. This entry point imports nothing from Node. */
 function isPlain(pool: Pool): boolean {
-  try {
-    const isProxy = (globalThis as Runtime).process?.getBuiltinModule?.('util').types.isProxy(pool)
-    return isProxy === false && unwrap(pool) === pool
-  } catch {
-    return false
-  }
+  const util = builtinModule<{ types: { isProxy(value: unknown): boolean } }>('util')
+  return util?.types.isProxy(pool) === false && unwrap(pool) === pool
 }
 
 /** The result shares the pool's options, and so sees their changes. */
