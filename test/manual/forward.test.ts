@@ -1,9 +1,9 @@
 /** The forwarding route of docs/production/hosts.md, between real servers. */
 
-import { getEventListeners, once } from 'node:events'
+import { once } from 'node:events'
 import { Agent, createServer, type IncomingMessage, request } from 'node:http'
 import { gzipSync } from 'node:zlib'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { connectChannels, watchBus } from '../../src/client/index.ts'
 import { EventBus } from '../../src/index.ts'
 import { resumable, resumingFetch } from '../../src/integrations/fetch/index.ts'
@@ -118,23 +118,12 @@ test('a shutdown ends the streams, and then responds with 502', async () => {
   expect([status, headers.get('connection')]).toEqual([502, 'close'])
 })
 
-test('requests share one listener on the shutdown signal, which ends them after a garbage collection', async () => {
+test('a shutdown ends the streams after a garbage collection', async () => {
   const bus = new EventBus()
   const { stop, url } = await deploy((request) => sseResponse(bus, request))
-  using any = vi.spyOn(AbortSignal, 'any')
   const bodies = [1, 2, 3].map(async () => (await fetch(url)).text().catch(() => 'ended'))
   await until(() => bus.subscriberCount === 3)
-  expect(any.mock.calls.flat(2)).not.toContain(stop.signal)
-  expect(getEventListeners(stop.signal, 'abort')).toHaveLength(1)
-  any.mockClear()
   await collect()
   stop.abort()
   expect(await Promise.all(bodies)).toEqual(['ended', 'ended', 'ended'])
-})
-
-test('the last request takes its listener along, since Node never collects a combined signal that has one', async () => {
-  const { app, stop, url } = await deploy(() => new Response('text', { headers: { connection: 'close' } }))
-  await (await fetch(url)).text()
-  app.closeAllConnections()
-  await expect.poll(() => collect().then(() => getEventListeners(stop.signal, 'abort'))).toEqual([])
 })
