@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import { appendFileSync, mkdirSync, mkdtempSync, rmSync, utimesSync } from 'node:fs'
+import { appendFileSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -50,10 +50,10 @@ it('takes the tests that the remote lacks, committed or not', () => {
   expect(changed()).toEqual([C, A])
 })
 
-it('takes the recently edited tests without a remote', () => {
+it('takes the tests of the last commit without a remote', () => {
   const { commit, changed } = repository()
   commit(C)
-  expect(changed()).toEqual([C, B])
+  expect(changed()).toEqual([C])
 })
 
 it('takes the uncommitted tests without a history', () => {
@@ -62,10 +62,18 @@ it('takes the uncommitted tests without a history', () => {
   expect(changed()).toEqual([C])
 })
 
-it('takes the newest files without a repository', () => {
-  const { cwd, edit } = folder()
-  const files = Array.from({ length: 50 }, (_, n) => `test/${n}.test.ts`)
-  edit(...files)
-  for (const [n, file] of files.entries()) utimesSync(join(cwd, file), n, n)
-  expect(changedTests(files, cwd)).toEqual(files.slice(10).reverse())
+it('takes all tests of a merge on the main branch', () => {
+  const { git, commit, changed } = repository()
+  git('switch', '--create', 'topic')
+  commit(A)
+  commit(C)
+  git('switch', 'main')
+  git('merge', '--no-ff', '--no-edit', 'topic')
+  expect(changed()).toEqual([A, C])
+})
+
+it('takes none without a repository', () => {
+  const { edit, changed } = folder()
+  edit(A)
+  expect(changed()).toEqual([])
 })
