@@ -30,10 +30,9 @@ export const miniSearch = {
     // Nearly every page has these words, so they must not outweigh the rest of a query.
     boostTerm: (term) => (/^(event|bus|pag|server|client|user|stream|not)$/.test(term) ? 0.4 : 1),
     fuzzy: (term) => (term.length > 5 ? 0.15 : 0),
-    /** Guides come first, then the reference, and last what few readers need. */
+    /** Guides come first, then the reference, and last the files outside the manual. */
     boostDocument(id, _term, { titles }) {
       const weight = titles.length === 0 ? 1.4 : 1 // a page's introduction says what the page is about
-      if (/\/docs\/internals\/a/.test(id)) return 0.3 * weight
       if (/\/docs\/reference\//.test(id)) return 0.8 * weight
       return /\/docs\/|\/notifications\/#|^(\/[^/]*)?\/#/.test(id) ? weight : 0.2
     },

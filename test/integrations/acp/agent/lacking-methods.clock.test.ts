@@ -1,4 +1,4 @@
-/** How long one client's error waits for another client, as docs/internals/acp-routing.md summarizes it. */
+/** How long one client's error waits for another client, as .github/contributing/acp-routing.md summarizes it. */
 
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { passWithTurns } from '../../../support/clock.ts'
