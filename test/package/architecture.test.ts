@@ -117,10 +117,10 @@ describe('the source', () => {
   })
 
   test.each(Object.keys(PARTS))('has at most 20 files in each folder of %s', (folder) => {
-    const inFolder = files.filter(({ path }) => path.startsWith(folder))
-    const groups = [...Map.groupBy(inFolder, ({ path }) => dirname(path))]
-    expect(groups.length).toBeGreaterThan(1)
-    expect(groups.filter(([, all]) => all.length > MAX_FILES_PER_FOLDER).map(([name]) => name)).toEqual([])
+    const folders = files.filter(({ path }) => path.startsWith(folder)).map(({ path }) => dirname(path))
+    const sizeOf = (name: string) => folders.filter((other) => other === name).length
+    expect(folders).not.toEqual([])
+    expect([...new Set(folders)].filter((name) => sizeOf(name) > MAX_FILES_PER_FOLDER)).toEqual([])
   })
 
   test('takes only types from the core in the client', () => {

@@ -2,7 +2,7 @@
  * How a tail finds that it no longer follows its log, and how it gets back. Only a sync ends an outage, because a connection that is
  * back may lead to an older copy of the log. No caller waits for these syncs:
  *
- * - A *retry* follows a failed sync, with backoff. While many logs fail alike, they take turns as *probes* instead.
+ * - A *retry* follows a failed sync, with backoff. While three or more logs fail alike, they take turns as *probes* instead.
  * - A *check* follows a reconnect, or comes from the sweep or `maxAgeMs`. It lets other requests go first.
  */
 
@@ -22,7 +22,7 @@ export type FollowState =
   | 'following'
   /** Like `following`, but a sync or its read has failed, and the tail has not caught up since. */
   | 'retrying'
-  /** The backend has refused a sync or its read with a fatal error. Probes and checks keep trying. */
+  /** The backend has refused a sync or its read with a fatal error. Checks keep trying, or probes if it waits for those. */
   | 'refused'
 
 interface Tail {
@@ -35,8 +35,8 @@ interface Tail {
 
 export class Recovery implements Swept {
   state: FollowState = 'disconnected'
-  /** The last sync failed, as did those of other logs. Unless a hint or a caller asks for one, the next waits for its turn as a probe. */
-  isPaced = false
+  /** The last sync failed, as did those of other logs. Only a hint or a caller gets another before the tail's turn as a probe. */
+  waitsForProbe = false
   readonly outage: OutageTimer = new OutageTimer(this)
   readonly #tail: Tail
   readonly #intervalMs: number
@@ -44,7 +44,7 @@ export class Recovery implements Swept {
   #failures = 0
   #cancelRetry: (() => void) | undefined
   /** Set while syncs fail. */
-  #probing: Membership | undefined
+  #probeGroup: Membership | undefined
   #isInSweep = false
   /** No sync was sent since the last call of `check`. */
   #isCheckDue = false
@@ -70,9 +70,9 @@ export class Recovery implements Swept {
     else if (!this.#isChecking) void gateway.inBackground(() => this.#checkWhileDue())
   }
 
-  /** Joins or leaves the sweep. A paced tail has its probes instead. */
+  /** Joins or leaves the sweep. A tail that waits for a probe needs no other sync. */
   setSwept(isWanted: boolean): void {
-    const isInSweep = isWanted && !this.isPaced && !this.#tail.gateway.isClosed
+    const isInSweep = isWanted && !this.waitsForProbe && !this.#tail.gateway.isClosed
     if (isInSweep === this.#isInSweep) return
     this.#isInSweep = isInSweep
     if (isInSweep) joinSweep(this, this.#intervalMs)
@@ -90,14 +90,14 @@ export class Recovery implements Swept {
     if (this.state === 'disconnected' && this.#tail.gateway.isConnected) this.state = 'verifying'
   }
 
-  onSynced(): void {
+  onVerified(): void {
     if (this.state !== 'disconnected') this.state = this.#failures > 0 ? 'retrying' : 'following'
   }
 
   /** A sync and its read have succeeded. */
   onCaughtUp(): void {
     this.#failures = 0
-    this.#stopProbing()
+    this.#leaveProbeGroup()
     if (!this.isVerified) return
     this.state = 'following'
     this.outage.stop()
@@ -107,13 +107,13 @@ export class Recovery implements Swept {
   /** A sync or its read has failed. Without a connection, there is no retry: the driver says when it is back. */
   onError(error: unknown): void {
     const { gateway } = this.#tail
-    if (gateway.isConnected) this.#startProbing(error)
+    if (gateway.isConnected) this.#joinProbeGroup(error)
     if (gateway.classify(error) === 'fatal') {
       if (this.state !== 'disconnected') this.state = 'refused'
       this.#report(error)
     } else if (gateway.isConnected) {
       if (this.state === 'following') this.state = 'retrying'
-      if (!this.isPaced) this.#cancelRetry = after(retryDelay(this.#failures), () => this.#tail.onChange())
+      if (!this.waitsForProbe) this.#cancelRetry = after(retryDelay(this.#failures), () => this.#tail.onChange())
       this.#failures++
       gateway.health.onRetry('follow', error)
     }
@@ -123,8 +123,8 @@ export class Recovery implements Swept {
     const { gateway } = this.#tail
     const error = new BackendUnavailableError('reading the log', PROLONGED_MS, gateway.lastError)
     gateway.health.onFailure('follow', error)
-    // Without a periodic check, nothing else would repeat a refused request.
-    const isRepeated = this.isPaced || (this.#isInSweep && this.#intervalMs <= PROLONGED_MS)
+    // An unverified tail has no retry of its own, so it is checked here unless a probe or the sweep soon will.
+    const isRepeated = this.waitsForProbe || (this.#isInSweep && this.#intervalMs <= PROLONGED_MS)
     if (gateway.isConnected && !this.isVerified && !isRepeated) this.check()
   }
 
@@ -133,14 +133,14 @@ export class Recovery implements Swept {
     const { gateway } = this.#tail
     // A fatal error must reach the reader.
     const isPaced = (): boolean =>
-      (this.isPaced || gateway.health.isPaced('read')) && gateway.classify(gateway.lastError) !== 'fatal'
+      (this.waitsForProbe || gateway.health.isPaced('read')) && gateway.classify(gateway.lastError) !== 'fatal'
     return gateway.retry(request, signal, isPaced)
   }
 
   stop(): void {
     this.state = 'disconnected'
     this.#cancelRetry?.()
-    this.#stopProbing()
+    this.#leaveProbeGroup()
     this.outage.stop()
   }
 
@@ -177,19 +177,19 @@ export class Recovery implements Swept {
     )
   }
 
-  #startProbing(error: unknown): void {
-    this.#probing ??= this.#tail.gateway.startProbing(
+  #joinProbeGroup(error: unknown): void {
+    this.#probeGroup ??= this.#tail.gateway.startProbing(
       'follow',
       error,
       () => this.#behindOtherChecks(() => this.#tail.catchUp()),
-      () => this.isPaced && !this.#tail.isBusy,
+      () => this.waitsForProbe && !this.#tail.isBusy,
     )
-    this.isPaced = this.#probing.isCrowded()
+    this.waitsForProbe = this.#probeGroup.isCrowded()
   }
 
-  #stopProbing(): void {
-    this.#probing?.leave()
-    this.#probing = undefined
-    this.isPaced = false
+  #leaveProbeGroup(): void {
+    this.#probeGroup?.leave()
+    this.#probeGroup = undefined
+    this.waitsForProbe = false
   }
 }

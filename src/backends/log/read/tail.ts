@@ -200,7 +200,7 @@ export class LogTail implements LogFollower {
     if (!isIdle && this.#lacksHints) {
       if (now() - this.#caughtUpAt > FRESH_MS) this.freshness = 'stale'
       this.onChange()
-    } else if (!isIdle && this.recovery.isPaced) this.onChange()
+    } else if (!isIdle && this.recovery.waitsForProbe) this.onChange()
     this.gateway.log.setIdle?.(isIdle)
     this.#updateSweep()
   }
@@ -356,7 +356,7 @@ export class LogTail implements LogFollower {
     if (this.head === lastId) this.window.dedupKey ||= bounds.lastDedupKey ?? ''
     if (lost?.length) this.listener?.onLostHolds(lost)
     if (this.recovery.isVerified) return
-    this.recovery.onSynced()
+    this.recovery.onVerified()
     this.listener?.onVerified()
   }
 
@@ -410,6 +410,7 @@ export class LogTail implements LogFollower {
   #request<T>(send: () => Promise<T>): Promise<T> {
     this.#throwIfDisconnected()
     const { outage } = this.recovery
+    // Every request starts the timer, since any may be the one that gets no reply.
     outage.start()
     const sentAt = now()
     const request = send()

@@ -2,7 +2,7 @@ import { ConcurrencyLimit } from './concurrency-limit.ts'
 import { OutageTimer } from './outage.ts'
 import type { MovedAt } from './request-line.ts'
 
-/** Every publish waits behind these. Half as many are too few for quiet rooms beside dozens of busy ones. */
+/** The most checks at once for each connection, in an outage. More would delay publishes, and half as many starve quiet buses. */
 const MAX_TURNS_PER_CONNECTION = 8
 
 /**

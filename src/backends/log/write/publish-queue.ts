@@ -290,7 +290,7 @@ export class PublishQueue {
         this.#failures = 0
         return this.#stored(batch, checkId('the result of append', result as number))
       }
-      // Without a pause, a driver whose `sync` contradicts this result would keep the event loop busy.
+      // Only the first repeat is immediate, or a driver whose `sync` contradicts this result would keep the event loop busy.
       if (this.#failures++ > 0) {
         this.#deadlines.onFailure()
         await sleep(retryDelay(this.#failures - 2))
@@ -401,7 +401,7 @@ export class PublishQueue {
       await tail.gateway.retry(
         () => tail.catchUp(),
         undefined,
-        () => tail.recovery.isPaced && this.#pending.size === 0,
+        () => tail.recovery.waitsForProbe && this.#pending.size === 0,
       )
     } catch (error) {
       return this.#abandon(batch, error)
