@@ -113,7 +113,8 @@ export class Recovery implements Swept {
       this.#report(error)
     } else if (gateway.isConnected) {
       if (this.state === 'following') this.state = 'retrying'
-      if (!this.waitsForProbe) this.#cancelRetry = after(retryDelay(this.#failures), () => this.#tail.onChange())
+      if (!this.waitsForProbe)
+        this.#cancelRetry = after(retryDelay(this.#failures), () => this.#tail.onChange())
       this.#failures++
       gateway.health.onRetry('follow', error)
     }
@@ -133,7 +134,8 @@ export class Recovery implements Swept {
     const { gateway } = this.#tail
     // A fatal error must reach the reader.
     const isPaced = (): boolean =>
-      (this.waitsForProbe || gateway.health.isPaced('read')) && gateway.classify(gateway.lastError) !== 'fatal'
+      (this.waitsForProbe || gateway.health.isPaced('read')) &&
+      gateway.classify(gateway.lastError) !== 'fatal'
     return gateway.retry(request, signal, isPaced)
   }
 
