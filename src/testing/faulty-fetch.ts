@@ -25,6 +25,7 @@ export interface FaultyFetchOptions {
   chunkBytes?: number | undefined
 }
 
+/** A route that takes a web `Request`. */
 export type RequestHandler = (request: Request) => Response | Promise<Response>
 
 export const FAULT_KINDS: readonly Fault['kind'][] = ['reset', 'close', 'stall', 'status']
