@@ -1,98 +1,66 @@
 /**
- * Builds `dist`: runs tsup, then edits its output.
+ * Builds `dist`: the JavaScript with tsup, and the declarations with tsc.
  *
  *   node scripts/build.mjs [--esm-only] [--silent]
  *
- * `--esm-only` leaves out CommonJS and the declarations, which take four fifths of the time. The demos need neither.
+ * `--esm-only` leaves out CommonJS and the declarations, which the demos do not need.
  */
-import {
-  appendFileSync,
-  copyFileSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs'
-import { pathToFileURL } from 'node:url'
-import { parseArgs } from 'node:util'
+import { execFileSync } from 'node:child_process'
+import { cpSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { resolve } from 'node:path'
 import { build } from 'tsup'
+import entries from './entries.json' with { type: 'json' }
 
-const { values: flags } = parseArgs({
-  options: { 'esm-only': { type: 'boolean' }, silent: { type: 'boolean' } },
-})
-/** @type {Record<string, string>} The source file of each entry point. */
-const entries = JSON.parse(readFileSync('scripts/entries.json', 'utf8'))
-const names = Object.keys(entries)
+const silent = process.argv.includes('--silent')
+const tsc = (args, stdio) =>
+  execFileSync(process.execPath, ['node_modules/typescript/bin/tsc', ...args], { stdio })
 
-if (flags['esm-only']) {
-  await build({ format: 'esm', silent: flags.silent })
+if (process.argv.includes('--esm-only')) {
+  await build({ format: 'esm', silent })
 } else {
-  await build({ ...prepareDeclarations(), silent: flags.silent })
-  assignCommonJsExports()
-  await shareDeclarations()
-  importMainDeclarations()
-}
-
-/**
- * Re-exports the entries side by side, and returns the options that build the declarations from there. tsup starts a type checker for each
- * folder that has an entry, and one more where that folder has no `tsconfig.json`, which takes three times as long.
- *
- * @returns {import('tsup').Options}
- */
-function prepareDeclarations() {
-  const folder = '.declarations'
-  const tsconfig = `${folder}/tsconfig.json`
-  mkdirSync(folder, { recursive: true })
-  writeFileSync(tsconfig, JSON.stringify({ extends: '../tsconfig.json', include: ['../src/**/*.d.ts'] }))
-  for (const name of names) writeFileSync(`${folder}/${name}.ts`, `export * from '../${entries[name]}'\n`)
-  return {
-    tsconfig,
-    dts: {
-      entry: Object.fromEntries(names.map((name) => [name, `${folder}/${name}.ts`])),
-      // A program without Node.js types and without the newest lib must still read our declarations.
-      banner: '/// <reference lib="esnext.disposable" />',
-    },
-  }
+  await build({ silent })
+  for (const name of Object.keys(entries)) assignExports(`dist/${name}.cjs`)
+  emitDeclarations()
+  for (const [name, source] of Object.entries(entries)) await declareEntry(name, source)
+  removeUnreachableDeclarations()
 }
 
 /** Rollup re-exports from a chunk with getters, which `jest.mock` skips. tsup does not pass on its `externalLiveBindings` option. */
-function assignCommonJsExports() {
+function assignExports(path) {
   const getter =
     /^Object\.defineProperty\(exports, "(\w+)", \{\s+enumerable: true,\s+get: function \(\) \{ return (\S+); \}\s+\}\);$/gm
-  for (const name of names) {
-    const path = `dist/${name}.cjs`
-    writeFileSync(path, readFileSync(path, 'utf8').replace(getter, 'exports.$1 = $2;'))
-  }
+  writeFileSync(path, readFileSync(path, 'utf8').replace(getter, 'exports.$1 = $2;'))
 }
 
-/**
- * Replaces the ES module declarations with re-exports of the CommonJS ones. A class with private members would otherwise be another type in
- * each format. The other direction does not compile under `module: node16`.
- */
-async function shareDeclarations() {
-  for (const file of readdirSync('dist')) if (file.endsWith('.d.ts')) rmSync(`dist/${file}`)
+function emitDeclarations() {
+  tsc(['--project', 'tsconfig.build.json'], 'inherit')
+  // Both formats share them, or a class with private members would be two types. Under `node16`, only CommonJS can be shared.
+  writeFileSync('dist/types/package.json', '{ "type": "commonjs" }\n')
   // fast-check declares its classes once per format, so this entry must import them in the user's.
-  copyFileSync('dist/testing.d.cts', 'dist/testing.d.ts')
-  for (const name of names.filter((name) => name !== 'testing')) {
-    // ESLint's import plugin does not follow `export *` into a `.d.cts` file.
-    const values = Object.keys(await import(pathToFileURL(`dist/${name}.js`).href))
-    const source = `'./${name}.cjs'`
-    writeFileSync(
-      `dist/${name}.d.ts`,
-      `export * from ${source}\nexport { ${values.join(', ')} } from ${source}\n`,
-    )
-  }
+  cpSync('dist/types/testing', 'dist/types/testing-esm', { recursive: true })
+  writeFileSync('dist/types/testing-esm/package.json', '{ "type": "module" }\n')
 }
 
-/**
- * With `declaration: true`, TypeScript can name an inferred type such as `AnyEvents` only through an entry that the program has loaded.
- * Otherwise it reports TS2742.
- */
-function importMainDeclarations() {
-  // The main entry needs the type `AbortSignal`, which a program that uses only `sse` or `last-event-id` may lack.
-  for (const name of names.filter((name) => !['index', 'sse', 'last-event-id'].includes(name))) {
-    appendFileSync(`dist/${name}.d.ts`, "import './index.js'\n")
-    appendFileSync(`dist/${name}.d.cts`, "import './index.cjs'\n")
+async function declareEntry(name, source) {
+  // ESLint's import plugin does not follow `export *` into a `.d.cts` file.
+  const values = Object.keys(await import(`../dist/${name}.js`)).join(', ')
+  const write = (file, target, main) => {
+    const lines = [
+      '/// <reference lib="esnext.disposable" />',
+      `export * from '${target}'`,
+      `export { ${values} } from '${target}'`,
+    ]
+    // With `declaration: true`, TypeScript can name an inferred type such as `AnyEvents` only through an entry that the program has
+    // loaded. But the main entry needs the type `AbortSignal`, which a program that uses only `sse` or `last-event-id` may lack.
+    if (!['index', 'sse', 'last-event-id'].includes(name)) lines.push(`import '${main}'`)
+    writeFileSync(`dist/${file}`, `${lines.join('\n')}\n`)
   }
+  write(`${name}.d.cts`, source.replace(/^src(.*)ts$/, './types$1js'), './index.cjs')
+  write(`${name}.d.ts`, name === 'testing' ? './types/testing-esm/index.js' : `./${name}.cjs`, './index.js')
+}
+
+function removeUnreachableDeclarations() {
+  const listed = tsc(['--ignoreConfig', '--listFilesOnly', ...globSync('dist/*.d.{ts,cts}')])
+  const reached = new Set(`${listed}`.split(/\r?\n/).map((path) => resolve(path)))
+  for (const path of globSync('dist/types/**/*.d.ts')) if (!reached.has(resolve(path))) rmSync(path)
 }

@@ -35,7 +35,7 @@ describeHost('a NestJS app', () => {
     await writeFile(join(app, 'main.ts'), printedCode('integrations/frameworks.md', 'main.ts'))
     await writeFile(join(app, 'package.json'), JSON.stringify({ type }))
     await writeFile(join(app, 'tsconfig.json'), JSON.stringify({ compilerOptions }))
-    await execute(app, 'node', join(ROOT, 'node_modules/typescript/bin/tsc'))
+    await execute(app, 'node', join(ROOT, 'test/node_modules/typescript-5/bin/tsc'))
 
     const server = await serve(app, ['main.js'])
     const url = `${server.url}/events`

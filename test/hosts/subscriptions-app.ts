@@ -42,7 +42,7 @@ export async function buildApp(project: Project): Promise<void> {
     await writeFile(inProject(directive.file), text)
   }
   await writeFile(inProject('tsconfig.json'), JSON.stringify({ compilerOptions: COMPILER_OPTIONS }))
-  await execute(project.directory, 'node', join(ROOT, 'node_modules/typescript/bin/tsc'))
+  await execute(project.directory, 'node', join(ROOT, 'test/node_modules/typescript-5/bin/tsc'))
 
   await copyFile(join(import.meta.dirname, 'subscriptions-server.mjs'), inProject('bus.js'))
   await copyFile(join(import.meta.dirname, 'subscriptions-client.mjs'), inProject('page.js'))

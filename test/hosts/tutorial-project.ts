@@ -25,5 +25,5 @@ async function copyTanStack({ directory }: Project): Promise<void> {
 
 /** Runs the compiler that `npm install typescript` gives a reader. Rejects with its errors. */
 export function typeCheck({ directory }: Project, ...args: string[]): Promise<string> {
-  return execute(directory, 'node', join(ROOT, 'node_modules/typescript-7/bin/tsc'), ...args)
+  return execute(directory, 'node', join(ROOT, 'node_modules/typescript/bin/tsc'), ...args)
 }

@@ -2,7 +2,8 @@
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import ts from 'typescript'
+import * as ts from 'typescript/ast'
+import { API } from 'typescript/sync'
 
 export const ROOT = join(import.meta.dirname, '../..')
 
@@ -20,7 +21,8 @@ const NEUTRAL = { '&&': 'true', '||': 'false', '??': 'undefined' }
  */
 export function mutantsOf(file) {
   const source = readFileSync(join(ROOT, file), 'utf8')
-  const tree = ts.createSourceFile(file, source, ts.ScriptTarget.ES2022, true)
+  using api = new API()
+  const tree = api.createSourceFile(file, source).sourceFile
   const mutants = new Map()
   const forced = new Set()
 
@@ -34,7 +36,7 @@ export function mutantsOf(file) {
     source.slice(node.getStart(), part.getStart()) + text + source.slice(part.end, node.end)
 
   function force(node, ...values) {
-    const inner = ts.skipParentheses(node)
+    const inner = withoutParentheses(node)
     forced.add(inner)
     for (const value of values) {
       // Dropping each operand covers this.
@@ -77,13 +79,15 @@ export function mutantsOf(file) {
       add(node.expression, 'code', 'undefined')
     else if (ts.isReturnStatement(node) && node.expression) add(node.expression, 'code', 'undefined')
     else if (ts.isArrowFunction(node) && !ts.isBlock(node.body)) add(node.body, 'code', 'undefined')
-    ts.forEachChild(node, visit)
+    node.forEachChild(visit)
   }
   visit(tree)
   return [...mutants.values()]
 }
 
 const operatorOf = (node) => node.operatorToken?.getText()
+const withoutParentheses = (node) =>
+  ts.isParenthesizedExpression(node) ? withoutParentheses(node.expression) : node
 const runsLater = (node) => ts.isFunctionLike(node) || ts.isPropertyDeclaration(node)
 
 /** The source with a switch for each of these changes, which have an `id`. `switches.mjs` has the functions that it calls. */

@@ -2,7 +2,7 @@
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import ts from 'typescript'
+import ts from 'typescript-5'
 import { expect, test } from 'vitest'
 import { compile, textOf } from './support/compile.ts'
 import { ROOT } from './support/project.ts'

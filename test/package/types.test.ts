@@ -134,6 +134,31 @@ describe.each(CONSUMERS.filter(({ resolution }) => resolution === 'node16'))('fo
   })
 })
 
+test('`declaration: true` can name the types of results, parameters and options', async () => {
+  await writeFile(
+    join(project().directory, 'esm/parts.ts'),
+    `import { BoundedAsyncQueue } from 'resumable-bus'
+    import type { ResumableOptions } from 'resumable-bus/fetch'
+    import type { PostgresBus } from 'resumable-bus/postgres'
+    import type { SqliteBusOptions } from 'resumable-bus/sqlite'
+    import type { ProjectionOptions } from 'resumable-bus/state'
+    import type { checkEndpoint, faultyFetch } from 'resumable-bus/testing'
+    declare function firstOf<Call extends (...args: any[]) => unknown>(): Parameters<Call>[0]
+    declare const options: [ResumableOptions, SqliteBusOptions, ProjectionOptions<number>]
+    export const parts = {
+      next: new BoundedAsyncQueue<number>(1).next(),
+      open: options[0].open,
+      durability: options[1].durability,
+      load: options[2].load,
+      client: firstOf<PostgresBus['publishIn']>(),
+      endpoint: firstOf<typeof checkEndpoint>(),
+      route: firstOf<typeof faultyFetch>(),
+    }`,
+  )
+  const options = { declaration: true, skipLibCheck: true }
+  expect(compiled(CONSUMERS[0] as Consumer, false, ['parts.ts'], { options }).map(textOf)).toEqual([])
+})
+
 test('what must not compile fails for the reason that is written beside it', async () => {
   const consumer = CONSUMERS[0] as Consumer
   const texts = new Map<string, string>()

@@ -2,9 +2,18 @@
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { basename, join, relative } from 'node:path'
-import ts from 'typescript'
+import * as ts from 'typescript/ast'
+import {
+  ModuleKind,
+  ModuleResolutionKind,
+  ScriptTarget,
+  SymbolFlags,
+  type Symbol as TsSymbol,
+  type Type,
+} from 'typescript/sync'
 import { ROOT } from './project.ts'
 import { isOptional, signaturesOf, typeOf } from './signatures.ts'
+import { api, declarationOf, exportsOf, isHidden, targetOf } from './typescript.ts'
 
 export interface Item {
   /** Such as `EventBus`, `EventBus.publish` or `serveSse(options).filter`. */
@@ -55,23 +64,23 @@ export function readPackedApi(packageDirectory: string): Export[] {
 }
 
 function readApi(directory: string, entryFiles: readonly string[]): Export[] {
-  const program = ts.createProgram(entryFiles, {
-    target: ts.ScriptTarget.ES2022,
+  const program = api.createProgram(entryFiles, {
+    target: ScriptTarget.ES2022,
     lib: ['lib.es2022.d.ts', 'lib.dom.d.ts', 'lib.esnext.disposable.d.ts'],
-    module: ts.ModuleKind.ESNext,
-    moduleResolution: ts.ModuleResolutionKind.Bundler,
+    module: ModuleKind.ESNext,
+    moduleResolution: ModuleResolutionKind.Bundler,
     types: [],
     strict: true,
   })
-  const checker = program.getTypeChecker()
+  const { checker } = program.getProject()
 
-  function itemOf(name: string, symbol: ts.Symbol): Item {
-    const declaration = symbol.declarations?.[0] as ts.Declaration
+  function itemOf(name: string, symbol: TsSymbol): Item {
+    const declaration = declarationOf(symbol) as ts.Declaration
     const file = declaration.getSourceFile()
     const { line } = file.getLineAndCharacterOfPosition(declaration.getStart())
     const tags = symbol.getJsDocTags(checker)
     const textsOf = (...names: string[]) =>
-      tags.filter((tag) => names.includes(tag.name)).map((tag) => ts.displayPartsToString(tag.text))
+      tags.filter((tag) => names.includes(tag.name)).map((tag) => tag.text ?? '')
     const notices = textsOf('internal', 'deprecated')
     return {
       name,
@@ -80,42 +89,40 @@ function readApi(directory: string, entryFiles: readonly string[]): Export[] {
       isOptional: isOptional(symbol),
       type: () => typeOf(checker, symbol),
       signatures: () => signaturesOf(checker, symbol),
-      hover: [ts.displayPartsToString(symbol.getDocumentationComment(checker)), ...notices].join(' ').trim(),
+      hover: [symbol.getDocumentationComment(checker), ...notices].join(' ').trim(),
       examples: textsOf('example'),
       isDiscouraged: notices.length > 0,
     }
   }
 
-  function isOursAndPublic(symbol: ts.Symbol): boolean {
-    const declaration = symbol.declarations?.[0]
+  function isOursAndPublic(symbol: TsSymbol): boolean {
+    const declaration = declarationOf(symbol)
     if (!declaration || relative(directory, declaration.getSourceFile().fileName).includes('node_modules')) {
       return false
     }
-    const isHidden =
-      ts.getCombinedModifierFlags(declaration) & ts.ModifierFlags.NonPublicAccessibilityModifier
-    return !isHidden && !symbol.name.startsWith('#')
+    return !isHidden(declaration) && !symbol.name.startsWith('#')
   }
 
-  function propertiesOf(type: ts.Type): ts.Symbol[] {
-    const alternatives = type.isUnion() ? type.types : [type]
+  function propertiesOf(type: Type): TsSymbol[] {
+    const alternatives = type.isUnionType() ? type.getTypes() : [type]
     return alternatives.flatMap((one) => checker.getPropertiesOfType(one)).filter(isOursAndPublic)
   }
 
-  function optionsTakenBy(name: string, symbol: ts.Symbol): Item[] {
+  function optionsTakenBy(name: string, symbol: TsSymbol): Item[] {
     const type = checker.getTypeOfSymbol(symbol)
     return [...type.getCallSignatures(), ...type.getConstructSignatures()]
-      .flatMap((signature) => signature.parameters)
+      .flatMap((signature) => signature.getParameters())
       .filter((parameter) => OPTIONS_PARAMETER.test(parameter.name))
       .flatMap((parameter) => propertiesOf(checker.getTypeOfSymbol(parameter)))
       .map((option) => itemOf(`${name}(options).${option.name}`, option))
   }
 
-  function exportOf(exported: ts.Symbol): Export {
+  function exportOf(exported: TsSymbol): Export {
     const { name } = exported
-    const symbol = exported.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported
-    const isValue = (symbol.flags & ts.SymbolFlags.Value) !== 0
+    const symbol = targetOf(checker, exported)
+    const isValue = (symbol.flags & SymbolFlags.Value) !== 0
     const properties =
-      symbol.flags & ts.SymbolFlags.Type ? propertiesOf(checker.getDeclaredTypeOfSymbol(symbol)) : []
+      symbol.flags & SymbolFlags.Type ? propertiesOf(checker.getDeclaredTypeOfSymbol(symbol)) : []
     const hasBehavior =
       isValue || properties.some((one) => checker.getTypeOfSymbol(one).getCallSignatures().length > 0)
     const members = (hasBehavior ? properties : []).flatMap((member) => [
@@ -132,11 +139,7 @@ function readApi(directory: string, entryFiles: readonly string[]): Export[] {
     }
   }
 
-  const exports = entryFiles
-    .map((path) => checker.getSymbolAtLocation(program.getSourceFile(path) as ts.SourceFile) as ts.Symbol)
-    .flatMap((entry) => checker.getExportsOfModule(entry))
-    .map(exportOf)
-  return distinct(exports)
+  return distinct(entryFiles.flatMap((path) => exportsOf(checker, path)).map(exportOf))
 }
 
 /** Every export, member and option, once for each declaration. */

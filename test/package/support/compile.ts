@@ -1,7 +1,7 @@
 /** The compiler over the packed package, as a user of it runs it, with nothing of the checkout in reach. */
 
 import { relative } from 'node:path'
-import ts from 'typescript'
+import ts from 'typescript-5'
 
 const RESOLUTIONS = {
   node10: { module: ts.ModuleKind.CommonJS, moduleResolution: ts.ModuleResolutionKind.Node10 },

@@ -39,6 +39,7 @@ function isBuildStale(root: string): boolean {
     'scripts/entries.json',
     'tsup.config.ts',
     'tsconfig.json',
+    'tsconfig.build.json',
     'package-lock.json',
   ]
   // Declarations are written last, and the examples' quick build omits them.

@@ -1,32 +1,40 @@
 /* Prints declarations on one line. Annotations are kept as written, since the checker would expand their aliases. */
 
-import ts from 'typescript'
-
-const printer = ts.createPrinter({ removeComments: true })
+import * as ts from 'typescript/ast'
+import {
+  type Checker,
+  type Signature,
+  SymbolFlags,
+  type Symbol as TsSymbol,
+  TypeFlags,
+  TypeFormatFlags,
+} from 'typescript/sync'
+import { api, declarationOf } from './typescript.ts'
 
 function print(node: ts.Node): string {
-  return printer
-    .printNode(ts.EmitHint.Unspecified, node, node.getSourceFile())
+  return api.printer
+    .printNode(node)
     .replace(/\s+/g, ' ')
     .replace(/readonly (?=\w+\??:)|;(?= \})/g, '')
     .replace(/(\?: [^;:}]+) \| undefined/g, '$1')
 }
 
-export function isOptional(symbol: ts.Symbol): boolean {
-  return (symbol.flags & ts.SymbolFlags.Optional) !== 0
+export function isOptional(symbol: TsSymbol): boolean {
+  return (symbol.flags & SymbolFlags.Optional) !== 0
 }
 
 /** Leaves out the `undefined` that being optional implies, and spells out an alias of strings. */
-export function typeOf(checker: ts.TypeChecker, symbol: ts.Symbol, optional = isOptional(symbol)): string {
-  const declaration = symbol.declarations?.[0] as ts.Declaration & { type?: ts.TypeNode }
+export function typeOf(checker: Checker, symbol: TsSymbol, optional = isOptional(symbol)): string {
+  const declaration = declarationOf(symbol) as ts.Declaration & { type?: ts.TypeNode }
   const declared = checker.getTypeOfSymbol(symbol)
   const type = optional ? checker.getNonNullableType(declared) : declared
-  if (type.isUnion() && type.types.every((one) => one.isStringLiteral())) {
-    return type.types.map(({ value }) => `'${value}'`).join(' | ')
+  const alternatives = type.isUnionType() ? type.getTypes() : undefined
+  if (alternatives?.every((one) => one.isStringLiteralType())) {
+    return alternatives.map(({ value }) => `'${value}'`).join(' | ')
   }
   const node = declaration.type
-  if (!node || symbol.flags & ts.SymbolFlags.Method || type.flags & ts.TypeFlags.Never) {
-    return checker.typeToString(type, undefined, ts.TypeFormatFlags.NoTruncation)
+  if (!node || symbol.flags & SymbolFlags.Method || type.flags & TypeFlags.Never) {
+    return checker.typeToString(type, undefined, TypeFormatFlags.NoTruncation)
   }
   if (!optional || !ts.isUnionTypeNode(node)) return print(node)
   const parts = node.types.filter(({ kind }) => kind !== ts.SyntaxKind.UndefinedKeyword)
@@ -36,17 +44,20 @@ export function typeOf(checker: ts.TypeChecker, symbol: ts.Symbol, optional = is
 }
 
 /** One line for each overload of a function, method or constructor, or else the type of a property or an alias. */
-export function signaturesOf(checker: ts.TypeChecker, symbol: ts.Symbol): string[] {
+export function signaturesOf(checker: Checker, symbol: TsSymbol): string[] {
   const name = symbol.name + (isOptional(symbol) ? '?' : '')
-  const first = symbol.declarations?.[0] as ts.Declaration
-  if (!(symbol.flags & ts.SymbolFlags.Value)) {
+  const first = declarationOf(symbol) as ts.Declaration
+  if (!(symbol.flags & SymbolFlags.Value)) {
     return [print(first).replace(/^export |;$/g, '')]
   }
 
-  function headOf(signature: ts.Signature): string {
-    const generics = signature.typeParameters?.map((one) => one.symbol.name).join(', ')
-    const parameters = signature.parameters.map((parameter) => {
-      const node = parameter.valueDeclaration as ts.ParameterDeclaration
+  function headOf(signature: Signature): string {
+    const generics = signature
+      .getTypeParameters()
+      .map((one) => one.getSymbol()?.name)
+      .join(', ')
+    const parameters = signature.getParameters().map((parameter) => {
+      const node = declarationOf(parameter) as ts.ParameterDeclaration
       const optional = checker.isOptionalParameter(node)
       const label = ts.isIdentifier(node.name) ? parameter.name : 'options'
       return `${node.dotDotDotToken ? '...' : ''}${label}${optional ? '?' : ''}: ${typeOf(checker, parameter, optional)}`
@@ -54,8 +65,8 @@ export function signaturesOf(checker: ts.TypeChecker, symbol: ts.Symbol): string
     return `${name}${generics ? `<${generics}>` : ''}(${parameters.join(', ')})`
   }
 
-  function resultOf(signature: ts.Signature): string {
-    const node = signature.declaration?.type
+  function resultOf(signature: Signature): string {
+    const node = (signature.declaration?.resolve() as ts.SignatureDeclaration | undefined)?.type
     return node ? print(node) : checker.typeToString(signature.getReturnType())
   }
 

@@ -2,7 +2,8 @@
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
-import ts from 'typescript'
+import * as ts from 'typescript/ast'
+import { API } from 'typescript/sync'
 import { ROOT } from './project.ts'
 
 const SOURCE = join(ROOT, 'src')
@@ -30,15 +31,16 @@ export interface SourceFile {
 }
 
 export function readSources(): SourceFile[] {
+  using api = new API()
   return readdirSync(SOURCE, { recursive: true, encoding: 'utf8' })
     .filter((path) => path.endsWith('.ts'))
     .sort()
-    .map(readSource)
+    .map((path) => readSource(api, path))
 }
 
-function readSource(path: string): SourceFile {
+function readSource(api: API, path: string): SourceFile {
   const text = readFileSync(join(SOURCE, path), 'utf8')
-  const tree = ts.createSourceFile(path, text, ts.ScriptTarget.Latest, true)
+  const tree = api.createSourceFile(path, text).sourceFile
   const imports: Import[] = []
   const freeNames = new Set<string>()
   const instanceOf: string[] = []
@@ -74,7 +76,7 @@ function readSource(path: string): SourceFile {
     if (ts.isBinaryExpression(node) && node.operatorToken.kind === ts.SyntaxKind.InstanceOfKeyword) {
       if (ts.isIdentifier(node.right)) instanceOf.push(node.right.text)
     }
-    ts.forEachChild(node, visit)
+    node.forEachChild(visit)
   }
 
   visit(tree)
@@ -120,12 +122,12 @@ export function cyclesOf(files: readonly SourceFile[]): string[] {
 }
 
 function textOf(node: ts.Node): string {
-  return ts.isStringLiteralLike(node) ? node.text : node.getText()
+  return ts.isStringLiteralLikeNode(node) ? node.text : node.getText()
 }
 
 function isTypeOnly(clause: ts.ImportClause | undefined): boolean {
   if (clause === undefined) return false
-  if (clause.isTypeOnly) return true
+  if (clause.phaseModifier === ts.SyntaxKind.TypeKeyword) return true
   const named = clause.namedBindings
   if (clause.name !== undefined || named === undefined || !ts.isNamedImports(named)) return false
   return named.elements.length > 0 && named.elements.every((element) => element.isTypeOnly)
@@ -143,10 +145,10 @@ function isPropertyName(node: ts.Identifier): boolean {
   if (ts.isQualifiedName(parent)) return parent.right === node
   const named =
     ts.isPropertyAssignment(parent) ||
-    ts.isPropertySignature(parent) ||
+    ts.isPropertySignatureDeclaration(parent) ||
     ts.isPropertyDeclaration(parent) ||
     ts.isMethodDeclaration(parent) ||
-    ts.isMethodSignature(parent) ||
+    ts.isMethodSignatureDeclaration(parent) ||
     ts.isBindingElement(parent)
   return named && (ts.isBindingElement(parent) ? parent.propertyName : parent.name) === node
 }

@@ -1,0 +1,1 @@
+export * from '../src/integrations/acp/index.ts'

@@ -1,0 +1,1 @@
+export * from '../src/wire/last-event-id/index.ts'

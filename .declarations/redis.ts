@@ -1,0 +1,1 @@
+export * from '../src/backends/redis/index.ts'

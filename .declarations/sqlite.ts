@@ -1,0 +1,1 @@
+export * from '../src/backends/sqlite/index.ts'

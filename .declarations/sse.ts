@@ -1,0 +1,1 @@
+export * from '../src/wire/sse/index.ts'
