@@ -146,7 +146,7 @@ test('`declaration: true` can name the types of results, parameters and options'
     declare function firstOf<Call extends (...args: any[]) => unknown>(): Parameters<Call>[0]
     declare const options: [ResumableOptions, SqliteBusOptions, ProjectionOptions<number>]
     export const parts = {
-      next: new BoundedAsyncQueue<number>(1).next(),
+      next: new BoundedAsyncQueue<number>(null as never).next(),
       open: options[0].open,
       durability: options[1].durability,
       load: options[2].load,
