@@ -2,7 +2,7 @@ import { cp, mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { type Compilation, compile, type Fault, textOf } from './support/compile.ts'
-import { entriesOf, link, neutralEntriesOf, ROOT, usePackedProject } from './support/project.ts'
+import { entriesOf, link, neutralEntriesOf, ROOT, run, usePackedProject } from './support/project.ts'
 
 const FIXTURES = join(ROOT, 'test/types/fixtures')
 
@@ -132,6 +132,20 @@ describe.each(CONSUMERS.filter(({ resolution }) => resolution === 'node16'))('fo
     })
     expect(faults.map(textOf)).toEqual([])
   })
+})
+
+test('TypeScript 5.6, the oldest supported version, reads the declarations of every entry', async () => {
+  const tsc = join(ROOT, 'test/node_modules/typescript-5.6/bin/tsc')
+  const files = entriesOf(project()).map((entry) => `esm/${aloneOf(entry)}`)
+  const options = '--noEmit --strict --module nodenext --target es2022 --types node'.split(' ')
+  const { stdout } = await run(project(), process.execPath, [tsc, ...options, ...files]).catch((error) => {
+    if (error.code !== 2) throw error
+    return error as { stdout: string }
+  })
+  // Node's declarations may need a later version.
+  expect(
+    stdout.split('\n').filter((line) => /^(error|esm\/|node_modules\/resumable-bus\/)/.test(line)),
+  ).toEqual([])
 })
 
 test('`declaration: true` can name the types of results, parameters and options', async () => {

@@ -7,7 +7,8 @@ import { asBytes } from './as-bytes.ts'
 import { joinBytes } from './join-bytes.ts'
 
 export interface RequestBody {
-  readonly bytes: Uint8Array<ArrayBuffer>
+  // `Uint8Array<ArrayBuffer>`, in a form that TypeScript 5.6 can read.
+  readonly bytes: ReturnType<typeof Uint8Array.of>
   /** The application read the body first, so `bytes` is empty. */
   readonly wasUsed: boolean
 }
