@@ -44,7 +44,7 @@ function emitDeclarations() {
 async function declareEntry(name, source) {
   // ESLint's import plugin does not follow `export *` into a `.d.cts` file.
   const values = Object.keys(await import(`../dist/${name}.js`)).join(', ')
-  const write = (file, target, main) => {
+  const write = (file, target, extension) => {
     const lines = [
       '/// <reference lib="esnext.disposable" />',
       `export * from '${target}'`,
@@ -52,11 +52,13 @@ async function declareEntry(name, source) {
     ]
     // With `declaration: true`, TypeScript can name an inferred type such as `AnyEvents` only through an entry that the program has
     // loaded. But the main entry needs the type `AbortSignal`, which a program that uses only `sse` or `last-event-id` may lack.
-    if (!['index', 'sse', 'last-event-id'].includes(name)) lines.push(`import '${main}'`)
+    if (!['index', 'sse', 'last-event-id'].includes(name)) lines.push(`import './index.${extension}'`)
+    // The same holds for `LogDiagnostic`, of which these have aliases.
+    if (['redis', 'postgres'].includes(name)) lines.push(`import './log.${extension}'`)
     writeFileSync(`dist/${file}`, `${lines.join('\n')}\n`)
   }
-  write(`${name}.d.cts`, source.replace(/^src(.*)ts$/, './types$1js'), './index.cjs')
-  write(`${name}.d.ts`, name === 'testing' ? './types/testing-esm/index.js' : `./${name}.cjs`, './index.js')
+  write(`${name}.d.cts`, source.replace(/^src(.*)ts$/, './types$1js'), 'cjs')
+  write(`${name}.d.ts`, name === 'testing' ? './types/testing-esm/index.js' : `./${name}.cjs`, 'js')
 }
 
 function removeUnreachableDeclarations() {

@@ -8,7 +8,7 @@ interface ErrorDetails {
   /** Default: `Error`. */
   readonly type?: new (
     message: string,
-    options?: ErrorOptions,
+    options?: { cause?: unknown },
   ) => Error
   readonly cause?: unknown
   /** Any other member becomes a property of the error. */

@@ -173,6 +173,25 @@ test('`declaration: true` can name the types of results, parameters and options'
   expect(compiled(CONSUMERS[0] as Consumer, false, ['parts.ts'], { options }).map(textOf)).toEqual([])
 })
 
+test.each(['Redis', 'Postgres'])(
+  '`declaration: true` can name a %sDiagnostic through its entry alone',
+  async (name) => {
+    await writeFile(
+      join(project().directory, `esm/${name}.ts`),
+      `import type { ${name}Diagnostic } from 'resumable-bus/${name.toLowerCase()}'
+    export const lastOf = (seen: ${name}Diagnostic[]) => seen.at(-1)`,
+    )
+    const options = { declaration: true, skipLibCheck: true }
+    expect(compiled(CONSUMERS[0] as Consumer, false, [`${name}.ts`], { options }).map(textOf)).toEqual([])
+  },
+)
+
+test('the declarations of every entry compile with the library of ES2020', () => {
+  const options = { lib: ['lib.es2020.d.ts', 'lib.dom.d.ts'] }
+  const files = entriesOf(project()).map(aloneOf)
+  expect(compiled(CONSUMERS[0] as Consumer, true, files, { options }).map(textOf)).toEqual([])
+})
+
 test('what must not compile fails for the reason that is written beside it', async () => {
   const consumer = CONSUMERS[0] as Consumer
   const texts = new Map<string, string>()
