@@ -1,1 +1,0 @@
-export * from '../src/integrations/acp/index.ts'

@@ -1,1 +1,0 @@
-export * from '../src/wire/last-event-id/index.ts'

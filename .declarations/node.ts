@@ -1,1 +1,0 @@
-export * from '../src/server/node/index.ts'

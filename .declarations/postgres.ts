@@ -1,1 +1,0 @@
-export * from '../src/backends/postgres/index.ts'

@@ -1,1 +1,0 @@
-export * from '../src/backends/redis/index.ts'

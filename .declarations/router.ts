@@ -1,1 +1,0 @@
-export * from '../src/extensions/router/index.ts'
