@@ -1,4 +1,4 @@
-/** A bridge on the heap that Node has in a container of 512 MB. Its agent never ends a turn. */
+/** A bridge on the heap that Node has in a container of 512 MB. Its agent creates sessions, but never ends a turn. */
 
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -15,6 +15,9 @@ const SERVER = `
   import { WebSocketServer } from '${import.meta.resolve('ws')}'
   const agent = \`require('readline').createInterface(process.stdin).on('line', (line) => {
     if (line.includes('"initialize"')) console.log('{"jsonrpc":"2.0","id":0,"result":{"protocolVersion":1}}')
+    if (!line.includes('"session/new"')) return
+    const { id } = JSON.parse(line)
+    console.log(JSON.stringify({ jsonrpc: '2.0', id, result: { sessionId: 's' + id } }))
   })\`
   const bridge = createAcpBridge({
     authorize: () => 'ada',
@@ -100,4 +103,22 @@ describe.each([
     expect(new Set(responses.map(({ status }) => status))).toEqual(new Set([200, 503]))
     expect((await post(initialize())).status).toBe(200)
   })
+})
+
+test('a bridge survives sessions whose settings together exceed its heap', async () => {
+  const { url } = await start({})
+  const socket = new WebSocket(url)
+  await once(socket, 'open')
+  const closed = once(socket, 'close').then(([code]) => [`{"closed":${code}}`])
+  async function request(text: string) {
+    socket.send(text)
+    const [response] = await Promise.race([once(socket, 'message'), closed])
+    return JSON.parse(`${response}`)
+  }
+  await request(initialize())
+  for (let id = 1; id <= 100; id++) {
+    const params = { cwd: '/', mcpServers: [], systemPrompt: `${id}`.padEnd(3_000_000, ' a few words') }
+    const response = await request(JSON.stringify({ jsonrpc: '2.0', id, method: 'session/new', params }))
+    expect(response).toMatchObject({ result: { sessionId: `s${id}` } })
+  }
 })

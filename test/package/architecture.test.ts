@@ -56,8 +56,8 @@ const MAX_FILES_PER_FOLDER = 20
 /** Packages that the build puts into the package itself, with their notice. */
 const BUNDLED = [
   'client/frames/block-parser.ts imports eventsource-parser',
-  'integrations/fetch/digest.ts imports @noble/hashes/sha2.js',
-  'integrations/fetch/digest.ts imports @noble/hashes/utils.js',
+  'util/digest.ts imports @noble/hashes/sha2.js',
+  'util/digest.ts imports @noble/hashes/utils.js',
 ]
 
 const files = readSources()

@@ -71,6 +71,12 @@ describe.each(SETUPS)('version $version over $transport', (setup) => {
     expect((await site.join()).text).toBe('[go]reply')
   })
 
+  test('long settings reach the agent only if they have changed', async () => {
+    const { agent, page } = await afterTurn(setup)
+    for (const end of ['a', 'a', 'b', 'b']) await openWith(page, { systemPrompt: end.padStart(100_000) })
+    expect(agent.received.filter(isOpen).map(({ params }) => params.systemPrompt.trim())).toEqual(['a', 'b'])
+  })
+
   test('settings that the agent rejects leave the session as it was', async () => {
     const { site, agent, page } = await afterTurn(setup)
     agent.intercept = (message) => {

@@ -1,3 +1,4 @@
+import { digest } from '../../../../util/digest.ts'
 import { fieldsOf } from '../../messages.ts'
 import { SESSION_PARAMS } from '../../protocol.ts'
 import type { ProtocolVersion } from '../../versions.ts'
@@ -6,6 +7,7 @@ import type { ProtocolVersion } from '../../versions.ts'
 export class SessionSettings {
   readonly #values = new Map<string, string>()
 
+  /** Not a string if it is too long to be kept. */
   get cwd(): unknown {
     return JSON.parse(this.#values.get('cwd') ?? 'null')
   }
@@ -22,6 +24,14 @@ export class SessionSettings {
 
 const NONE = '[]'
 
+/** A session keeps its settings for as long as it lives, outside every limit. Comparing a longer one needs only its digest. */
+const MAX_KEPT_LENGTH = 4096
+
+function comparableJsonOf(value: unknown): string {
+  const json = JSON.stringify(value)
+  return json.length <= MAX_KEPT_LENGTH ? json : JSON.stringify({ digest: digest(json) })
+}
+
 function settingsIn(given: unknown, { emptyIfOmitted }: ProtocolVersion): [name: string, json: string][] {
   const params = { ...fieldsOf(given) }
   for (const name of emptyIfOmitted) params[name] ??= []
@@ -29,5 +39,5 @@ function settingsIn(given: unknown, { emptyIfOmitted }: ProtocolVersion): [name:
     .filter(
       ([name, kind]) => kind !== 'once' && name !== '_meta' && (params[name] ?? undefined) !== undefined,
     )
-    .map(([name]) => [name, JSON.stringify(params[name])])
+    .map(([name]) => [name, comparableJsonOf(params[name])])
 }

@@ -23,7 +23,7 @@
  * OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN
  * THE SOFTWARE.
  */
-/* Digests, so that a log holds no keys, owners or credentials. Web Crypto would cost a trip to another thread for each one. */
+/* Digests of what must not be kept: a log's keys, owners and credentials, or large values. Web Crypto would cost a trip to another thread for each one. */
 
 import { sha256 } from '@noble/hashes/sha2.js'
 import { bytesToHex, utf8ToBytes } from '@noble/hashes/utils.js'
