@@ -15,7 +15,7 @@ export type RejectionReason =
   | 'ids_exhausted'
   /** It exceeds `maxEventBytes` on a shared log, or 64 KiB as an ephemeral event. */
   | 'too_large'
-  /** The SQLite file cannot be written, the bus is read-only, or the backend rejects ephemeral events or keys. `error` has the cause. */
+  /** The bus is read-only, or the backend rejects ephemeral events or keys. `error` has the cause. */
   | 'not_stored'
 
 /** A control frame sent to a subscriber, with the subscriber's `label` if set. */

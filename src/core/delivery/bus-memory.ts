@@ -108,11 +108,11 @@ export class BusMemory implements Holder {
 
   /** The total counts once what several readers hold. */
   #weighHoldings(): { holdings: Holding[]; heldBytes: number } {
-    const { firstIdInMemory } = this.#ring
+    const { earliestId } = this.#ring
     const tally = ++tallies
     const sums = { reader: 0, all: 0 }
     const count = (event: BusEvent): boolean => {
-      if (event.id >= firstIdInMemory) return false
+      if (event.id >= earliestId) return false
       const weight = weightOf(event)
       sums.reader += weight
       // For a million references, a `Set` takes ten times as long as this mark.

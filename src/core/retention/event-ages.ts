@@ -33,10 +33,10 @@ export class EventAges {
     this.#maxAgeMs = maxAgeMs
   }
 
-  /** Records the time of the ring's last event: now, unless `storedAt` says otherwise. */
-  note(storedAt: number | undefined): void {
-    if (this.#untimedLeft > 0 && storedAt === undefined) this.#untimedLeft--
-    else this.#mark(storedAt ?? Date.now(), storedAt === undefined)
+  /** Records the time of the ring's last event. */
+  note(): void {
+    if (this.#untimedLeft > 0) this.#untimedLeft--
+    else this.#mark(Date.now())
   }
 
   /** Trims the events that have reached the maximum age. */
@@ -55,10 +55,10 @@ export class EventAges {
     this.#deadline.set(Infinity)
   }
 
-  #mark(time: number, isNow: boolean): void {
+  #mark(time: number): void {
     const times = this.#times
     if (times[times.length - 1] === time) {
-      if (isNow && ++this.#eventsInMark >= BURST) this.#openBurst()
+      if (++this.#eventsInMark >= BURST) this.#openBurst()
       return
     }
     // The clock was set back. The earlier events must not wait for it.

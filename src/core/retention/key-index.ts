@@ -4,11 +4,6 @@ import { detachSlices } from '../memory/memory-of.ts'
 /** The estimated memory of a key without its characters. */
 const KEY_BYTES = 160
 
-/** Takes the keys of events that leave memory before their time. */
-export interface SparedKeys {
-  add(key: string, id: number): void
-}
-
 /** The idempotency keys of a ring's events. */
 export class KeyIndex {
   /** Their estimated memory. */
@@ -33,14 +28,14 @@ export class KeyIndex {
     this.weight += weightOfKey(key)
   }
 
-  deleteBefore(earliestId: number, spared?: SparedKeys): void {
+  /** `spared` takes the keys of events that leave memory before their time. */
+  deleteBefore(earliestId: number, spared?: KeyIndex): void {
     const entries = this.#entries
     for (let entry = entries[this.#oldest]; entry && entry.id < earliestId; entry = entries[this.#oldest]) {
       entries[this.#oldest++] = undefined
       this.weight -= weightOfKey(entry.key)
       spared?.add(entry.key, entry.id)
-      // A stored log can have a key twice if it is reopened with a larger ring.
-      if (this.#idByKey.get(entry.key) === entry.id) this.#idByKey.delete(entry.key)
+      this.#idByKey.delete(entry.key)
     }
     if (this.#oldest * 2 <= entries.length) return
     entries.splice(0, this.#oldest)

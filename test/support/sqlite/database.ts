@@ -19,6 +19,9 @@ const [library, Database] = ((): [string, Open] => {
 
 export const SQLITE_LIBRARY = library
 
+/** The SQLite of libsql is too old for several connections that write, so a bus keeps its file locked. */
+export const CAN_SHARE = library !== 'libsql'
+
 export class TestDatabase {
   readonly path: string
   #database: SqliteDatabase | undefined

@@ -1,8 +1,8 @@
 /* The SQLite libraries that a user or a runtime may have, after the part of their interface that they share. */
 
 import { statSync } from 'node:fs'
-import { wrongType } from '../../util/check.ts'
-import { SqliteBusError } from './errors.ts'
+import { wrongType } from '../../../util/check.ts'
+import { SqliteBusError } from '../errors.ts'
 
 /** The part of a prepared statement that the bus uses. Parameters are positional. */
 export interface SqliteStatement {

@@ -1,0 +1,30 @@
+import type { LogEntry } from '../shared-log.ts'
+
+/** An event without its ID, or the end of the log if `json` is undefined. */
+export interface PendingWrite {
+  readonly json: string | undefined
+  /** Its idempotency key, or empty. */
+  readonly key: string
+}
+
+/** What a driver adds whose log is a file that this process writes itself. No method throws. */
+export interface LocalDriver {
+  /** Tries the requests that wait for a lock again. An ORM may free its connection only between two transactions, where no timer runs. */
+  retry(): void
+  /** Whether this error of `append` is worth reporting at once, although the batch will be sent again. */
+  isOutage(error: unknown): boolean
+  /** The names of the stored states that the bus has open. */
+  setStateNames(names: ReadonlySet<string>): void
+  /**
+   * Completes the pending requests synchronously. Returns the first ID of the batch with this dedup key, 0 if that is not stored, or
+   * undefined if the log is locked.
+   */
+  finishRequests(dedupKey: string | undefined): number | undefined
+  /**
+   * Appends synchronously, in whatever epoch the log has. Returns the entry of each write: its own, or the one from `fromId` on that has
+   * its key, or none after the end. Returns undefined if nothing could be stored.
+   */
+  appendNow(writes: readonly PendingWrite[], fromId: number): readonly (LogEntry | undefined)[] | undefined
+  /** The bus is closed. Its last requests may follow, but the user's next statement may also close the database. */
+  onBusClose(): void
+}
