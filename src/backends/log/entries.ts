@@ -1,8 +1,8 @@
 /* Converts between events and what a driver stores. Another program may have written that, so nothing is taken on trust. */
 
 import type { BusEvent } from '../../core/api/event.ts'
-import { type Draft, draftOf, type Rejection, rejection } from '../../core/payload/draft.ts'
-import { envelopeJson, sizeOf, stamp } from '../../core/payload/encoding-cache.ts'
+import { checkType, type Draft, type Rejection, rejection } from '../../core/payload/draft.ts'
+import { membersJson, sizeOf, stamp } from '../../core/payload/encoding-cache.ts'
 import { cursorText, readCursor } from '../../protocol/cursor.ts'
 import { eventTooLarge, invalidLog } from './errors.ts'
 import type { LogBounds, LogEntry } from './shared-log.ts'
@@ -14,17 +14,17 @@ export function isOfEpoch(entry: LogEntry, { epoch, inheritedId }: EpochBounds):
   return entry.epoch === epoch || entry.id <= inheritedId
 }
 
-/** The beginning of the JSON of an event that has no id yet. */
-const NO_ID = '{"id":0,'
+/** What a draft's ID adds to its size. */
+const ID_LENGTH = '"id":0,'.length
 
 /** The JSON of a measured draft, without the ID. Throws a `RangeError` with `code: 'event_too_large'`. */
 export function storedJsonOf(draft: Draft, maxEventBytes: number): string {
-  const json = envelopeJson(draft)
+  const json = `{${membersJson(draft)}`
   // A character takes at most three bytes, so most events need no measuring.
-  if (json.length * 3 > maxEventBytes && sizeOf(draft) > maxEventBytes) {
+  if ((json.length + ID_LENGTH) * 3 > maxEventBytes && sizeOf(draft) > maxEventBytes) {
     throw eventTooLarge(sizeOf(draft), maxEventBytes)
   }
-  return `{${json.slice(NO_ID.length)}`
+  return json
 }
 
 /** An event as every process has it: after a JSON round trip. */
@@ -37,10 +37,7 @@ export function readEntry(entry: LogEntry, bounds: EpochBounds): BusEvent | Reje
   if (!isOfEpoch(entry, bounds)) return rejection('invalid_input')
   try {
     const event = parseEvent(entry.id, entry.json)
-    const { type } = event
-    const checked = draftOf({ type }, false)
-    if (checked.id === undefined) return checked
-    return event.id === entry.id ? event : rejection('invalid_input', type)
+    return checkType(event.type) ?? (event.id === entry.id ? event : rejection('invalid_input', event.type))
   } catch {
     return rejection('invalid_input')
   }

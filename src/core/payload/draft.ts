@@ -60,12 +60,8 @@ function readInput(input: unknown, copier: Copier): Draft | Rejection {
   try {
     const { type, data } = input as Draft
     if (typeof input !== 'object') return rejection('invalid_input')
-    if (typeof type !== 'string') return rejection('invalid_type')
-    if (type !== lastValidType) {
-      if (!VALID_TYPE.test(type)) return rejection('invalid_type')
-      if (isReservedType(type)) return rejection('reserved_type', type)
-      lastValidType = type
-    }
+    const invalid = checkType(type)
+    if (invalid) return invalid
     eventType = type
     // The empty spread leaves room in the object for the stamp. Without that room, each retained event takes 32 bytes more.
     const draft: Draft = { id: 0, v: EVENT_SCHEMA_VERSION, type, data, ...NO_KEYS }
@@ -76,6 +72,16 @@ function readInput(input: unknown, copier: Copier): Draft | Rejection {
     // A getter or `toJSON` threw.
     return rejection('invalid_input', eventType)
   }
+}
+
+/** Returns a rejection unless an event may have this type. */
+export function checkType(type: unknown): Rejection | undefined {
+  if (typeof type !== 'string') return rejection('invalid_type')
+  if (type === lastValidType) return undefined
+  if (!VALID_TYPE.test(type)) return rejection('invalid_type')
+  if (isReservedType(type)) return rejection('reserved_type', type)
+  lastValidType = type
+  return undefined
 }
 
 /** Says why an input is not an event, with its type where that is a valid one. */

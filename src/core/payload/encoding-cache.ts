@@ -115,11 +115,15 @@ export function payloadJson(frame: Envelope, cache: EncodingCache = cacheOf(fram
  * uses too, so that a payload's `toJSON` is called once for both. Throws what `toJson` throws.
  */
 export function envelopeJson(frame: Envelope, cache: EncodingCache = cacheOf(frame)): string {
-  const { id, type } = frame
+  const { id } = frame
+  // It and `v` are written as they are, so they must be a number and 1, whatever a frame written by hand has there.
+  return (id === undefined ? '{' : `{"id":${+(id as number)},`) + membersJson(frame, cache)
+}
+
+/** The part of `envelopeJson` that follows the ID. */
+export function membersJson(frame: Envelope, cache: EncodingCache = cacheOf(frame)): string {
   const tail = tailOf(frame, cache)
-  // Both are written as they are, so they must be a number and 1, whatever a frame written by hand has there.
-  const head = id === undefined ? '{' : `{"id":${+(id as number)},`
-  return `${head}"v":1,"type":${JSON.stringify(type)},"data":${payloadJson(frame, cache)}${tail}`
+  return `"v":1,"type":${JSON.stringify(frame.type)},"data":${payloadJson(frame, cache)}${tail}`
 }
 
 /** Makes the pieces of an event's JSON without joining them. Throws what `toJson` throws. */

@@ -70,6 +70,10 @@ export class Recovery implements Swept {
     else if (!this.#isChecking) void gateway.inBackground(() => this.#checkWhileDue())
   }
 
+  onSweep(): void {
+    if (this.state !== 'following' || !this.#tail.gateway.log.local?.isUnchanged()) this.check()
+  }
+
   /** Joins or leaves the sweep. A tail that waits for a probe needs no other sync. */
   setSwept(isWanted: boolean): void {
     const isInSweep = isWanted && !this.waitsForProbe && !this.#tail.gateway.isClosed

@@ -12,7 +12,7 @@ const CHECKS_PER_TICK = 100
 
 export interface Swept {
   readonly hasCustomDriver?: boolean
-  check(): void
+  onSweep(): void
 }
 
 class Sweep {
@@ -49,7 +49,7 @@ class Sweep {
       if (dueTick > this.#tick || left-- === 0) break
       this.#due.delete(member)
       this.add(member)
-      member.check()
+      member.onSweep()
     }
   }
 }

@@ -13,6 +13,8 @@ export interface LocalDriver {
   retry(): void
   /** Whether this error of `append` is worth reporting at once, although the batch will be sent again. */
   isOutage(error: unknown): boolean
+  /** Whether nothing was written since the last sync, which makes a safety check needless. */
+  isUnchanged(): boolean
   /** The names of the stored states that the bus has open. */
   setStateNames(names: ReadonlySet<string>): void
   /**
