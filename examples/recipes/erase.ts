@@ -22,8 +22,7 @@ export function projectMessages(room: BusLike) {
 
 /** Safe to repeat. Stop the user from publishing first. */
 export async function eraseUser(room: BusLike, userId: string) {
-  const isInMemory = Object.getPrototypeOf(room) === EventBus.prototype // a SQLite bus is a subclass
-  if (room.ended && isInMemory) return room.close() // which deletes its events
+  if (room.ended && room instanceof EventBus) return room.close() // which deletes an in-memory room's events
   const event = await room.publish({ type: 'user_erased', data: { userId } })
   if (!event || !room.trim) throw new Error('the room has ended, or cannot be trimmed')
   await projections.get(room)?.ready // rejects for an outdated state

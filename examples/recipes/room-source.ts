@@ -9,7 +9,7 @@ export const tickers = new BusRegistry({
     const bus = createSqliteBus({ file: 'events.db', key: `ticker:${symbol}` })
     prices.on(`price:${symbol}`, function onPrice(data) {
       if (bus.closed) prices.off(`price:${symbol}`, onPrice)
-      else bus.publish({ type: 'price', data })
+      else void bus.publish({ type: 'price', data }) // a failure is reported as a diagnostic
     })
     return bus
   },

@@ -5,6 +5,5 @@ import type { BusLike } from 'resumable-bus'
 export async function publishOnce(bus: BusLike, deliveryId: string | null | undefined, data: unknown) {
   if (!deliveryId) throw new TypeError('The delivery ID is missing')
   const event = await bus.publish({ type: 'webhook', data }, { idempotencyKey: `webhook:${deliveryId}` })
-  // SQLite can return an event that it has yet to store.
-  if (!event || event.id > bus.lastEventId) throw new Error('The delivery was not stored')
+  if (!event) throw new Error('The delivery was not stored')
 }

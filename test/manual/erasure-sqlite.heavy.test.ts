@@ -40,9 +40,9 @@ test("VACUUM removes an erased user's bytes from the files, and keeps the other 
 
   database.exec(printedSql(PAGE, 'VACUUM'))
   expect(isOnDisk('from Ann')).toBe(false)
-  room.close()
+  await room.close()
   const messages = projectMessages(file.open({ database }))
   await messages.ready
   expect(messages.value).toEqual([kept])
-  file.close()
+  await file.close()
 })

@@ -4,6 +4,6 @@ import { publishingOnceRecipes } from './publishing-once.ts'
 describeWithDatabases('publishing once on PostgreSQL', (databases) => {
   publishingOnceRecipes(async () => {
     const url = await databases.create()
-    return async (key, options) => (await node(url, { key, ...options })).bus
+    return async (key) => (await node(url, { key })).bus
   })
 })

@@ -4,5 +4,5 @@ import { publishingOnceRecipes } from './publishing-once.ts'
 
 describeOnRedis('publishing once on Redis', () => {
   const server = sharedRedis()
-  publishingOnceRecipes(() => async (key, options) => (await node(server().url, { key, ...options })).bus)
+  publishingOnceRecipes(() => async (key) => (await node(server().url, { key })).bus)
 })

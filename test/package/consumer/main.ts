@@ -1,5 +1,5 @@
 /**
- * A program that follows the manual of commit 1099d6a9, and uses its exports, values and types. It stands for users' code: if it stops
+ * A program that follows the manual of commit d1d3d845, and uses its exports, values and types. It stands for users' code: if it stops
  * compiling or running, fix the package. Edit it only for a break that has an upgrade step in the changelog.
  */
 import { useAcp, useMcp } from './agents.js'

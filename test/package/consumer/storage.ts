@@ -5,7 +5,7 @@ import * as redis from 'resumable-bus/redis'
 import * as sqlite from 'resumable-bus/sqlite'
 import type { Events } from './bus.js'
 
-export function useSqlite() {
+export async function useSqlite() {
   const database: sqlite.SqliteDatabase = new Database(':memory:')
   const options: sqlite.SqliteBusOptions = {
     database,
@@ -14,8 +14,8 @@ export function useSqlite() {
   }
   for (const id of [1, 2]) {
     const bus: sqlite.SqliteBus<Events> = sqlite.createSqliteBus<Events>(options)
-    assert.equal(bus.publish({ type: 'add', data: 5 })?.id, id)
-    bus.close()
+    assert.equal((await bus.publish({ type: 'add', data: 5 }))?.id, id)
+    await bus.close()
   }
   const statement: sqlite.SqliteStatement = database.prepare('SELECT 1')
   assert.equal(statement.all().length, 1)
