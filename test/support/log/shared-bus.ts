@@ -189,7 +189,7 @@ export function saidBy(name: string, events: readonly BusEvent[]): number[] {
 
 /** Fills the periodic check with so many others that no bus opened from now on gets its turn, so only hints bring events. */
 export function withoutSweep(): void {
-  const others = Array.from({ length: 50_000 }, () => ({ check() {} }))
+  const others = Array.from({ length: 50_000 }, () => ({ onSweep() {} }))
   for (const other of others) joinSweep(other, 1000)
   onTestFinished(() => {
     for (const other of others) leaveSweep(other, 1000)

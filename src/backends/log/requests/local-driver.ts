@@ -9,9 +9,11 @@ export interface PendingWrite {
 
 /** What a driver adds whose log is a file that this process writes itself. No method throws. */
 export interface LocalDriver {
+  /** Of all buses on the connection. */
+  readonly publishCount: number
   /** Tries the requests that wait for a lock again. An ORM may free its connection only between two transactions, where no timer runs. */
-  retry(): void
-  /** Whether this error of `append` is worth reporting at once, although the batch will be sent again. */
+  onPublish(): void
+  /** Whether this error is worth reporting at once, although its request will be repeated. */
   isOutage(error: unknown): boolean
   /** Whether nothing was written since the last sync, which makes a safety check needless. */
   isUnchanged(): boolean

@@ -177,7 +177,7 @@ export function upgradedView(tables: Tables): (sql: string) => string {
   const logs = `(SELECT log, key, epoch, has_ended, ttl_ms, expires_at, ${FIRST_ID} AS first_id, ${LIVE_ID} AS live_id,
     ${orNull('logs', 'max_age_ms', 'due_at', 'ring_size', 'max_ring_bytes', 'lost_holds')} FROM main.resumable_bus_logs)`
   const empty =
-    '(SELECT NULL AS log, NULL AS key, NULL AS id, NULL AS name, NULL AS last_id, NULL AS json WHERE 0)'
+    '(SELECT NULL AS log, NULL AS key, NULL AS id, NULL AS name, NULL AS epoch, NULL AS last_id, NULL AS json WHERE 0)'
   const missing = ['keys', 'states', 'epochs'].filter((table) => !hasColumn(tables, table, 'log'))
   return (sql) =>
     missing
