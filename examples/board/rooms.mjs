@@ -1,16 +1,16 @@
 /** The chat rooms. Each has one bus for messages and typing, and one for presence. */
-import { createRedisBus } from 'resumable-bus/redis'
 import { createProjection } from 'resumable-bus/state'
 import { plain } from '../shared/serving.mjs'
+import { openBus } from './backend.mjs'
 import { presenceChannel } from './presence.mjs'
 import { chat, isValid, MAX_TEXT_LENGTH, ROOMS } from './public/chat.js'
 
 /** UTF-8 needs at most three bytes per UTF-16 code unit. */
 const MAX_BODY_BYTES = 3 * MAX_TEXT_LENGTH
 
-async function openRoom(client, name) {
-  const bus = await createRedisBus({ client, key: `board:${name}` })
-  const presence = await createRedisBus({ client, key: `board:${name}:presence` })
+async function openRoom(name) {
+  const bus = await openBus(`board:${name}`)
+  const presence = await openBus(`board:${name}:presence`)
   const messages = createProjection(bus, { ...chat, storeAs: 'messages' })
   await messages.ready
   return [name, { bus, presence, messages }]
@@ -27,8 +27,8 @@ async function readText(req) {
   return size <= MAX_BODY_BYTES ? Buffer.concat(chunks).toString() : undefined
 }
 
-export async function openRooms(client) {
-  const rooms = new Map(await Promise.all(ROOMS.map((name) => openRoom(client, name))))
+export async function openRooms() {
+  const rooms = new Map(await Promise.all(ROOMS.map(openRoom)))
 
   return {
     /** Resolves `messages:<room>` and `presence:<room>`, and refuses any other channel. */

@@ -2,9 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { createServer } from 'node:http'
 import { setTimeout as delay } from 'node:timers/promises'
-import { createClient } from 'redis'
 import { serveChannels } from 'resumable-bus/node'
-import { createRedisBus } from 'resumable-bus/redis'
 import { createProjection } from 'resumable-bus/state'
 import { pageFiles } from '../shared/files.mjs'
 import {
@@ -16,6 +14,7 @@ import {
   plain,
   serveFile,
 } from '../shared/serving.mjs'
+import { openBus } from './backend.mjs'
 import { board, KINDS } from './public/board.js'
 import { isValid, MAX_NAME_LENGTH } from './public/chat.js'
 import { openRooms } from './rooms.mjs'
@@ -24,11 +23,10 @@ const DEFAULT_PORT = 4300
 const STEP_MS = 150
 
 const name = process.env.SERVER_NAME
-const client = createClient({ url: process.env.REDIS_URL })
-const bus = await createRedisBus({ client, key: 'board' })
+const bus = await openBus('board')
 const projection = createProjection(bus, { ...board, storeAs: 'board' })
 await projection.ready
-const rooms = await openRooms(client)
+const rooms = await openRooms()
 
 let isEnding = false
 const streams = new AbortController()

@@ -1,4 +1,4 @@
-/** `npm run board`: installs and builds where that is due, then runs Redis and two servers. */
+/** `npm run board`: installs and builds where that is due, then runs two servers. */
 import { setUp } from '../shared/set-up.mjs'
 
 await setUp('resumable-bus, board')

@@ -8,10 +8,14 @@ import { createSqliteBus } from 'resumable-bus/sqlite'
 import { createProjection } from 'resumable-bus/state'
 import { counts } from './public/reducer.js'
 
+const SQLITE_BUSY = 5
+
 function openFile(path) {
   let database
   try {
     database = new DatabaseSync(path)
+    // Buses can share a file, but a second demo would mix its input into this one's, and restart its bus.
+    database.exec('PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE; COMMIT')
     // Throws where the file cannot be used.
     const diary = createSqliteBus({ database, key: 'diary' })
     return {
@@ -22,7 +26,7 @@ function openFile(path) {
     }
   } catch (error) {
     database?.close()
-    const reason = error.code === 'file_in_use' ? 'another demo is using the database' : error.message
+    const reason = error.errcode === SQLITE_BUSY ? 'another demo is using the database' : error.message
     return { diary: new EventBus(), createBus: () => new EventBus(), closeFile() {}, reason }
   }
 }
@@ -37,35 +41,44 @@ const lastBus = {
 }
 
 /** @param {string} path Of the file, which is made where there is none. */
-export function openHistory(path) {
+export async function openHistory(path) {
   const { diary, storeAs, createBus, closeFile, reason } = openFile(path)
-  const { value: found } = createProjection(diary, { ...lastBus, storeAs })
-  let current = found ? open(note('server_started')) : begin(counts.initial)
+  const last = createProjection(diary, { ...lastBus, storeAs })
+  await last.ready
+  let current = await (last.value ? open('server_started') : open('new_bus', counts.initial))
+  /** Settles when the last renewal has. Events wait for it, so that each is in the state of exactly one bus. */
+  let renewed = Promise.resolve()
+  /** The last event's publish. */
+  let published
 
-  /** Returns what the diary tells after the new entry. */
-  function note(type, data) {
-    return lastBus.reduce(found, diary.publish({ type, data, at: Date.now() }))
-  }
-
-  function begin(before) {
-    return open(note('new_bus', before))
-  }
-
-  function open({ id, before, since, restarts }) {
+  /** Adds an entry to the diary, and opens the bus that the diary then names. */
+  async function open(type, data) {
+    await diary.publish({ type, data, at: Date.now() })
+    const { id, before, since, restarts } = last.value
     const key = `bus ${id}`
     const bus = createBus({ key })
-    return {
-      key,
-      bus,
-      since,
-      restarts,
-      projection: createProjection(bus, { ...counts, initial: before, storeAs }),
-    }
+    const projection = createProjection(bus, { ...counts, initial: before, storeAs })
+    await projection.ready
+    return { key, bus, since, restarts, projection }
+  }
+
+  async function renew(stored) {
+    const old = current
+    await Promise.allSettled([stored])
+    current = await open('new_bus', { ...old.projection.value, lastId: 0 })
+    await old.bus.close({ drain: false })
+    // Deletes its events a few seconds later.
+    await createBus({ key: old.key, ttlMs: 3000 }).close()
   }
 
   return {
     get bus() {
       return current.bus
+    },
+    /** Resolves with the event once it is stored. */
+    publish(input) {
+      published = renewed.then(() => current.bus.publish(input))
+      return published
     },
     /** The state, and the events in it. */
     get state() {
@@ -75,15 +88,14 @@ export function openHistory(path) {
     describe: () => ({ since: current.since, restarts: current.restarts, reason }),
     /** Begins a bus with a new epoch and an empty ring. Its state goes on from that of the old one. */
     renew() {
-      const old = current
-      current = begin({ ...old.projection.value, lastId: 0 })
-      old.bus.close({ drain: false })
-      // Deletes its events.
-      createBus({ key: old.key, ttlMs: 1 }).close()
+      const stored = published
+      const renewal = renewed.then(() => renew(stored))
+      renewed = renewal.catch(() => {})
+      return renewal
     },
-    close() {
-      current.bus.close()
-      diary.close()
+    async close() {
+      await renewed
+      await Promise.all([current.bus.close(), diary.close()])
       closeFile()
     },
   }

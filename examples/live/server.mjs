@@ -44,21 +44,22 @@ const readPageFile = pageFiles(new URL('./public/', import.meta.url), 'state')
  */
 export async function startDemo({ port, linesPerSecond, retryMs, historyFile }) {
   const clients = new Clients()
-  const history = openHistory(historyFile)
+  const history = await openHistory(historyFile)
   const streams = new AbortController()
   let newest = []
   const source = openSource(
-    (input) => {
-      const event = history.bus.publish(input)
-      if (event === undefined) return // closed
+    async (input) => {
+      // The bus prints why a publish failed.
+      const event = await history.publish(input).catch(() => undefined)
+      if (event === undefined) return
       newest = [...newest.slice(1 - REPEATED), event]
     },
     { linesPerSecond },
   )
 
-  function restart() {
+  async function restart() {
+    await history.renew()
     newest = []
-    history.renew()
   }
 
   /** What a server that keeps no books would do after a reconnect: events that the client has go out once more. */
@@ -143,7 +144,7 @@ export async function startDemo({ port, linesPerSecond, retryMs, historyFile }) 
       if (req.method !== 'POST') return plain(res, 405, 'POST', { Allow: 'POST' })
       const readers = clients.ofPage(page)
       if (readers.length === 0) return plain(res, 404, 'No such page is connected.')
-      buttons[path](readers)
+      await buttons[path](readers)
       return plain(res, 204)
     }
     if (req.method !== 'GET' && req.method !== 'HEAD') return plain(res, 405, 'GET', { Allow: 'GET, HEAD' })
@@ -176,7 +177,7 @@ export async function startDemo({ port, linesPerSecond, retryMs, historyFile }) 
       streams.abort()
       clients.close()
       await closed
-      history.close()
+      await history.close()
     },
   }
 }

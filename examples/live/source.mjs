@@ -30,7 +30,7 @@ function kindOfInput() {
 /**
  * Starts publishing through `publish({ type, data, at })` and returns `{ describe, burst, stop }`.
  *
- * @param {(event: object) => void} publish
+ * @param {(event: object) => Promise<void>} publish Never rejects.
  * @param {{ linesPerSecond?: number }} options `linesPerSecond` slows a file down to the pace of a live stream;
  *   default: lines are published as fast as they come.
  */
@@ -44,17 +44,19 @@ export function openSource(publish, { linesPerSecond } = {}) {
 
   async function readLines() {
     const pause = linesPerSecond ? 1000 / linesPerSecond : 0
+    let stored
     for await (const { text, clipped } of splitLines(process.stdin)) {
       if (state.kind === 'figures') {
         stopFigures()
         state.kind = 'input'
       }
       state.lines += 1
-      emit('line', text, clipped ? { clipped: true } : {})
+      stored = emit('line', text, clipped ? { clipped: true } : {})
       if (pause > 0) await delay(pause)
-      else if (state.lines % LINES_PER_TURN === 0) await macrotask()
+      else if (state.lines % LINES_PER_TURN === 0) await stored.then(() => macrotask())
       if (stopped) return
     }
+    await stored
   }
 
   if (state.kind === 'figures') stopFigures = startFigures(emit)

@@ -2,11 +2,12 @@ import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
 import type { Browser, Page } from 'playwright-core'
-import { afterAll, afterEach, beforeAll, expect, it, onTestFinished } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { connectChannels } from '../../src/client/index.ts'
 import { createStore } from '../../src/extensions/state/index.ts'
 import { loadRecipe } from '../support/manual/presence-recipe.ts'
 import { describeOnRedis, RedisServer } from '../support/redis/server.ts'
+import { TestFile } from '../support/sqlite/bus.ts'
 import { until } from '../support/until.ts'
 import { describeInBrowser, expectReadable, faultsOf, launchBrowser } from './browser.ts'
 import { endAll, type Served, startServing } from './demo.ts'
@@ -15,9 +16,12 @@ const START = fileURLToPath(new URL('../../examples/board/start.mjs', import.met
 const SERVER = fileURLToPath(new URL('../../examples/board/server.mjs', import.meta.url))
 const PATIENCE = { timeout: 60_000 }
 
+/** The environment that selects a backend. */
+type Backend = Record<string, string>
+
 /** One server, which nothing restarts. */
-async function startServer(name: string, redis: RedisServer) {
-  const env = { ...process.env, SERVER_NAME: name, REDIS_URL: redis.url, PORT: '0' }
+async function startServer(name: string, backend: Backend) {
+  const env = { ...process.env, ...backend, SERVER_NAME: name, PORT: '0' }
   const child = fork(SERVER, { env, execArgv: [] })
   const kill = () => void child.kill('SIGKILL')
   onTestFinished(kill)
@@ -42,10 +46,10 @@ function join(user: string, urlOf: () => string) {
   return { lists, shows }
 }
 
-describeOnRedis('the board example', () => {
+function testBoard(createBackend: () => Promise<Backend>) {
   it('forgets the users of a killed server, except those who move to another', async () => {
-    const redis = await RedisServer.start()
-    const [first, second] = await Promise.all([startServer('1', redis), startServer('2', redis)])
+    const backend = await createBackend()
+    const [first, second] = await Promise.all([startServer('1', backend), startServer('2', backend)])
     let target = first
     const ada = join('ada', () => second.url)
     const bob = join('bob', () => target.url)
@@ -60,7 +64,7 @@ describeOnRedis('the board example', () => {
   })
 
   it('refuses invalid names, messages, rooms and channels', async () => {
-    const { url } = await startServer('1', await RedisServer.start())
+    const { url } = await startServer('1', await createBackend())
     const post = async (path: string, body = 'hi') =>
       (await fetch(url + path, { method: 'POST', body })).status
     const messages = '/rooms/general/messages'
@@ -110,7 +114,9 @@ describeOnRedis('the board example', () => {
       expect.poll(() => page.locator(selector).allTextContents(), PATIENCE).toEqual(texts)
 
     async function startBoard(): Promise<[string, string]> {
-      served = await startServing(process.execPath, [START], { PORT: '0' })
+      const { REDIS_URL = '' } = await createBackend()
+      served = await startServing(process.execPath, [START], { PORT: '0', REDIS_URL })
+      expect(served.output()).toContain(REDIS_URL ? 'in Redis' : 'in SQLite')
       return served.output().match(/http:\S+/g) as [string, string]
     }
 
@@ -210,4 +216,11 @@ describeOnRedis('the board example', () => {
       for (const { page } of pages) await page.close()
     })
   })
-})
+}
+
+describe('the board example on SQLite', () =>
+  testBoard(async () => ({ REDIS_URL: '', BOARD_FILE: TestFile.forTest().path })))
+
+describeOnRedis('the board example on Redis', () =>
+  testBoard(async () => ({ REDIS_URL: (await RedisServer.start()).url })),
+)

@@ -1,7 +1,6 @@
 import { get } from 'node:http'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { describeOnRedis } from '../support/redis/server.ts'
 import { startServing } from './demo.ts'
 
 const PATHS = [
@@ -37,11 +36,7 @@ async function expectToRefuseOddUrls(example: string): Promise<void> {
   expect(await statusOf(url, '/')).toBe(200)
 }
 
-test.each(['live', 'chat', 'acp-bridge'])(
+test.each(['live', 'chat', 'acp-bridge', 'board'])(
   'the %s example refuses odd URLs and keeps serving',
   expectToRefuseOddUrls,
 )
-
-describeOnRedis('the board example', () => {
-  test('refuses odd URLs and keeps serving', () => expectToRefuseOddUrls('board'))
-})

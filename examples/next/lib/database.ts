@@ -4,7 +4,7 @@ import { singleton } from './singleton'
 
 /** The app's own tables. The bus stores its events in the same file. */
 export const database = singleton('database', () => {
-  const database = new DatabaseSync(process.env.DATABASE_FILE ?? 'app.db')
+  const database = new DatabaseSync(process.env.DATABASE_FILE ?? 'app.db', { timeout: 5000 })
   database.exec(`
     CREATE TABLE IF NOT EXISTS sessions (token TEXT PRIMARY KEY, user TEXT);
     CREATE TABLE IF NOT EXISTS chats (user TEXT, id TEXT, messages TEXT, PRIMARY KEY (user, id));
@@ -22,12 +22,19 @@ export async function loadMessages(user: string, id: string): Promise<UIMessage[
   return readMessages(user, id).filter(({ parts }) => parts.length > 0)
 }
 
-/** Atomic, because one process uses the file, and nothing is awaited between the read and the write. */
+/** The transaction keeps other processes from writing between the read and the write. */
 export async function updateMessages(
   user: string,
   id: string,
   change: (saved: UIMessage[]) => UIMessage[],
 ): Promise<void> {
-  const messages = change(readMessages(user, id))
-  database().prepare('REPLACE INTO chats VALUES (?, ?, ?)').run(user, id, JSON.stringify(messages))
+  database().exec('BEGIN IMMEDIATE')
+  try {
+    const messages = change(readMessages(user, id))
+    database().prepare('REPLACE INTO chats VALUES (?, ?, ?)').run(user, id, JSON.stringify(messages))
+    database().exec('COMMIT')
+  } catch (error) {
+    if (database().isTransaction) database().exec('ROLLBACK')
+    throw error
+  }
 }

@@ -29,3 +29,10 @@ export const server = singleton('server', () => {
   process.once('exit', () => bus.close())
   return { bus, projection, chat, signal: stop.signal }
 })
+
+/** The counts for a first render. The projection has its initial value until it has loaded the stored one. */
+export async function loadCounts() {
+  const { projection } = server()
+  await projection.ready
+  return projection.value
+}

@@ -1,12 +1,12 @@
 import { Activity } from '@/components/activity'
 import { requireUser } from '@/lib/auth'
-import { server } from '@/lib/server'
+import { loadCounts } from '@/lib/server'
 
 export default async function ActivityPage() {
   await requireUser()
   return (
     <main className="narrow">
-      <Activity initial={server().projection.value} />
+      <Activity initial={await loadCounts()} />
       <p className="hint">Leaving the chat does not stop a response. Go back to read the rest.</p>
     </main>
   )
