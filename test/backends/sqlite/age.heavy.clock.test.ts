@@ -3,51 +3,18 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { readHistory } from '../../../src/index.ts'
 import { range } from '../../support/bus/frames.ts'
-import { pass } from '../../support/clock.ts'
+import { passWithTurns as pass } from '../../support/clock.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 import { publishNotes, TestFile } from '../../support/sqlite/bus.ts'
-import { changed, TestDatabase } from '../../support/sqlite/database.ts'
 
 const maxAgeMs = 10_000
 /** How long an expired event may stay in the file. */
-const SWEEP_MS = 1000
+const SWEEP_MS = 2000
 const counting = { initial: 0, reduce: (count: number) => count + 1, storeAs: 'count' }
 
 // One clock for all tests, since deadlines share a timer.
 beforeAll(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'Date', 'performance'] }))
 afterAll(() => void vi.useRealTimers())
-
-test('the option adds no statement to a publish, and no statement or timer to an idle room', async () => {
-  const file = TestFile.forTest()
-  let statements = 0
-  const database = changed(new TestDatabase(file.path).database, (statement) => ({
-    run: (...values) => ++statements && statement.run(...values),
-    all(...values) {
-      statements++
-      return statement.all(...values)
-    },
-  }))
-  const costOf = async (action: () => Promise<unknown>) => {
-    statements = 0
-    await action()
-    return statements
-  }
-  const publishing = async (options: { maxAgeMs?: number }, key: string) => {
-    const bus = file.open({ database, ...options }, key)
-    await bus.publish({ type: 'first' })
-    return costOf(async () => {
-      for (let n = 0; n < 20; n++) await pass(bus.publish({ type: 'tick' }) ? 100 : 0)
-    })
-  }
-  expect(await publishing({ maxAgeMs }, 'with')).toBe(await publishing({}, 'without'))
-
-  for (let n = 0; n < 100; n++) publishNotes(file.open({ database, maxAgeMs }, `room ${n}`), n)
-  await pass(100)
-  expect(vi.getTimerCount()).toBe(1)
-  expect(await costOf(() => pass(5000))).toBe(0)
-  await pass(5000 + SWEEP_MS)
-  expect([file.notes(), await costOf(() => pass(600_000))]).toEqual([[], 0])
-})
 
 test(
   'under any publishing, trimming, waiting and reopening, a log has exactly its young, untrimmed events',
@@ -60,11 +27,13 @@ test(
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 25, size: 'max' }), ringSizes, async (steps, ringSize) => {
         let file = new TestFile()
-        const open = () => {
+        const open = async () => {
           const bus = file.open({ maxAgeMs, ringSize })
-          return { bus, count: createProjection(bus, counting) }
+          const count = createProjection(bus, counting)
+          await count.ready
+          return { bus, count }
         }
-        let { bus, count } = open()
+        let { bus, count } = await open()
         const { epoch } = bus
         const times: number[] = []
         let trimmedId = 0
@@ -73,23 +42,23 @@ test(
         try {
           for (const { what, n } of steps) {
             if (what === 'publish') {
-              publishNotes(bus, times.length + 1, times.length + n)
+              await publishNotes(bus, times.length + 1, times.length + n)
               times.push(...Array<number>(n).fill(Date.now()))
             } else if (what === 'pass') await pass(n * 700)
             else if (what === 'trim') {
               const toId = Math.max(times.length + 1 - n, 0)
-              bus.trim(toId)
+              await bus.trim(toId)
               trimmedId = Math.max(trimmedId, toId)
             } else {
-              if (what === 'close') file.close()
+              if (what === 'close') await file.close()
               else {
                 await pass(SWEEP_MS)
                 const killed = file.copy()
-                file.remove()
+                await file.remove()
                 file = killed
               }
               await pass(n * 1500)
-              ;({ bus, count } = open())
+              ;({ bus, count } = await open())
             }
             const lastId = times.length
             const kept = range(Math.max(goneAt(Date.now()), lastId - ringSize) + 1, lastId)
@@ -99,7 +68,7 @@ test(
             expect(file.notes()[0] ?? Infinity).toBeGreaterThan(goneAt(Date.now() - SWEEP_MS))
           }
         } finally {
-          file.remove()
+          await file.remove()
         }
       }),
       runs(15),

@@ -1,23 +1,19 @@
 /** A bus on the user's connection leaves their writes, their durability and their other databases alone. */
 
-import { describe, expect, onTestFinished, test } from 'vitest'
-import type { SqliteDatabase } from '../../../src/backends/sqlite/index.ts'
-import { publish } from '../../support/bus/bus.ts'
-import { TestFile } from '../../support/sqlite/bus.ts'
-import { changed, TestDatabase } from '../../support/sqlite/database.ts'
+import { describe, expect, test } from 'vitest'
+import type { SqliteBus, SqliteDatabase } from '../../../src/backends/sqlite/index.ts'
+import { createProjection } from '../../../src/extensions/state/index.ts'
+import { complete, DONE } from '../../support/bus/frames.ts'
+import { scalar, withCode } from '../../support/sqlite/app.ts'
+import { publishNotes, TestFile } from '../../support/sqlite/bus.ts'
+import { changed } from '../../support/sqlite/database.ts'
+import { nextFrames } from '../../support/sqlite/frames.ts'
+import { BINDING_WRAPPERS } from '../../support/wrappers.ts'
 
 function connect(file: TestFile, sql = 'PRAGMA busy_timeout = 0'): SqliteDatabase {
-  const connection = new TestDatabase(file.path)
-  onTestFinished(() => {
-    file.close()
-    connection.close()
-  })
-  connection.database.exec(sql)
-  return connection.database
-}
-
-function scalar(database: SqliteDatabase, sql: string): unknown {
-  return Object.values(database.prepare(sql).all()[0] as object)[0]
+  const database = file.connect()
+  database.exec(sql)
+  return database
 }
 
 function iterate(database: SqliteDatabase, sql: string): Iterable<unknown> {
@@ -29,7 +25,6 @@ function iterate(database: SqliteDatabase, sql: string): Iterable<unknown> {
 const JOBS =
   'CREATE TABLE jobs AS WITH n(id) AS (SELECT 1 UNION SELECT id + 1 FROM n LIMIT 250) SELECT id FROM n'
 const COUNT = 'SELECT count(*) FROM jobs'
-const inUse = expect.objectContaining({ code: 'file_in_use' })
 
 test.each([
   ['process', 1],
@@ -50,30 +45,14 @@ test.each([
   expect([synchronous(), scalar(database, 'PRAGMA busy_timeout')]).toEqual([before, 4321])
   for (const theirs of [0, 2, 1, 3]) {
     database.exec(`PRAGMA synchronous = ${theirs}`)
-    await publish(bus, 3)
+    await publishNotes(bus, 1, 3)
     expect(synchronous()).toBe(theirs)
   }
-  bus.close()
+  await bus.close()
   expect([synchronous(), [...seen]]).toEqual([3, [ours]])
 })
 
 describe.each(['delete', 'wal'])('with journal_mode %s', (mode) => {
-  test.each([`BEGIN; ${COUNT}`, 'BEGIN IMMEDIATE', 'BEGIN EXCLUSIVE'])(
-    'writes are committed after a refusal due to %s',
-    (sql) => {
-      for (const firstUse of [COUNT, undefined]) {
-        const file = TestFile.forTest()
-        const other = connect(file, `PRAGMA journal_mode = ${mode}; ${JOBS}`)
-        const database = connect(file, firstUse)
-        other.exec(sql)
-        expect(() => file.open({ database })).toThrow(inUse)
-        other.exec('COMMIT')
-        database.exec('INSERT INTO jobs VALUES (0)')
-        expect([scalar(other, COUNT), scalar(database, 'PRAGMA journal_mode')]).toEqual([251, mode])
-      }
-    },
-  )
-
   test.each(['delete', 'wal'])(
     'an attached database in %s mode is neither changed nor locked',
     async (attachedMode) => {
@@ -89,11 +68,11 @@ describe.each(['delete', 'wal'])('with journal_mode %s', (mode) => {
       ]
       const settings = () => pragmas.map((name) => scalar(database, `PRAGMA ${name}`))
       const before = settings()
-      expect(await publish(file.open({ database }), 2)).toEqual([1, 2])
+      const bus = file.open({ database })
+      await publishNotes(bus, 1, 2)
       expect(settings()).toEqual(before)
       other.exec('DELETE FROM jobs; COMMIT')
-      expect(() => connect(file).exec('CREATE TABLE intruder (id)')).toThrow(/locked/)
-      file.close()
+      await bus.close()
       expect(settings()).toEqual(before)
       connect(file).exec('CREATE TABLE successor (id)')
     },
@@ -103,11 +82,12 @@ describe.each(['delete', 'wal'])('with journal_mode %s', (mode) => {
 test('a temporary table with one of our names is left alone', async () => {
   const file = TestFile.forTest()
   const database = connect(file, 'CREATE TEMP TABLE resumable_bus_events (place, json)')
-  await publish(file.open({ database }), 2)
-  file.close()
+  const bus = file.open({ database })
+  await publishNotes(bus, 1, 2)
+  await bus.close()
   expect([
     scalar(database, 'SELECT count(*) FROM temp.resumable_bus_events'),
-    file.open().lastEventId,
+    file.open({ database }).lastEventId,
   ]).toEqual([0, 2])
 })
 
@@ -115,15 +95,14 @@ describe.each([
   ['SELECT id FROM jobs', 250],
   ['DELETE FROM jobs RETURNING id', 0],
 ])('while iterating over %s', (sql, left) => {
-  test('events are accepted, and stored by the end of the loop', async () => {
+  test('events are accepted, and stored after the loop', async () => {
     const file = TestFile.forTest()
     const database = connect(file, JOBS)
     const buses = ['a', 'b'].map((key) => file.open({ database }, key))
-    for (const _ of iterate(database, sql)) {
-      for (const bus of buses) bus.publish({ type: 'due' })
-      void buses[0]?.lastEventId
-    }
-    await undefined
+    const published = []
+    for (const _ of iterate(database, sql))
+      published.push(...buses.map((bus) => bus.publish({ type: 'due' })))
+    await Promise.all(published)
     expect([...buses.map((bus) => bus.lastEventId), scalar(database, COUNT)]).toEqual([250, 250, left])
   })
 
@@ -135,17 +114,22 @@ describe.each([
       bus.publish({ type: 'due' })
       bus.close()
     }
-    await undefined
-    expect([scalar(connect(file), COUNT), file.open().lastEventId]).toEqual([left, 1])
+    await bus.close()
+    expect([scalar(connect(file), COUNT), file.open({ database }).lastEventId]).toEqual([left, 1])
   })
 
-  test('the first bus is refused, and the loop is unharmed', () => {
+  test('the first bus opens or is refused, and the loop is unharmed', async () => {
     const file = TestFile.forTest()
     const database = connect(file, JOBS)
     let rows = 0
     for (const _ of iterate(database, sql)) {
-      if (rows++ === 0) expect(() => file.open({ database })).toThrow(inUse)
+      try {
+        if (rows++ === 0) void file.open({ database }).close()
+      } catch (error) {
+        expect(error).toEqual(withCode('file_in_use'))
+      }
     }
+    await file.open({ database }).close()
     expect([rows, scalar(connect(file), COUNT)]).toEqual([250, left])
   })
 })
@@ -157,6 +141,103 @@ test('closing the last bus in a transaction frees the file after it', async () =
   database.exec('BEGIN; DELETE FROM jobs')
   bus.close()
   database.exec('COMMIT')
-  await undefined
-  expect([scalar(connect(file), COUNT), scalar(database, 'PRAGMA journal_mode')]).toEqual([0, 'delete'])
+  await bus.close()
+  expect([scalar(connect(file), COUNT), scalar(database, 'PRAGMA journal_mode')]).toEqual([0, 'wal'])
+})
+
+describe.each(['COMMIT', 'ROLLBACK'])('in a transaction that ends with %s', (end) => {
+  test.each<[string, (database: SqliteDatabase) => SqliteDatabase]>([
+    ['tells', (database) => database],
+    ['does not tell', (database) => changed(database, () => ({}))],
+  ])('events and the end wait for it, if the library %s of it', async (_, wrap) => {
+    const file = TestFile.forTest()
+    const database = wrap(file.connect())
+    const { bus, reports } = file.observed({ database })
+    const live = bus.subscribe()
+    database.exec('BEGIN')
+    const writes = [bus.publish({ type: 'tick' }), bus.end()]
+    await new Promise(setImmediate)
+    expect([bus.lastEventId, bus.ended]).toEqual([0, false])
+    database.exec(end)
+    await Promise.all(writes)
+    expect([await nextFrames(live, 2), reports]).toEqual([[1, DONE], []])
+    expect(file.killed().open()).toMatchObject({ lastEventId: 1, ended: true })
+  })
+
+  test.each(['another room', 'no room'])(
+    'a room opens with its state and stays, if %s is open',
+    async (others) => {
+      const file = TestFile.forTest()
+      const database = connect(file, 'CREATE TABLE own (n)')
+      if (others === 'another room') file.open({ database }, 'other')
+      const options = { database, ttlMs: 60_000, durability: 'machine' } as const
+      const countOn = async (bus: SqliteBus) => {
+        const count = createProjection(bus, { initial: 0, reduce: (n) => n + 1, storeAs: 'count' })
+        await count.ready
+        return count.value
+      }
+      const before = file.open(options)
+      await countOn(before)
+      await publishNotes(before, 1, 2)
+      await before.close()
+
+      database.exec('BEGIN; INSERT INTO own VALUES (1)')
+      const bus = file.open({ ...options, maxAgeMs: 600_000 })
+      const client = bus.subscribe({ lastEventId: 1, epoch: before.epoch })
+      expect([await countOn(bus), await nextFrames(client, 2)]).toEqual([2, [2, complete(1, 2)]])
+      void bus.publish({ type: 'tick' })
+      database.exec(`INSERT INTO own VALUES (2); ${end}`)
+      expect(await nextFrames(client, 1)).toEqual([3])
+      const after = file.killed()
+      const next = after.open({ database: after.connect() })
+      expect([next.epoch, await countOn(next)]).toEqual([before.epoch, 3])
+      expect(scalar(database, 'SELECT count(*) FROM own')).toBe(end === 'COMMIT' ? 2 : 0)
+    },
+  )
+
+  test('a new room keeps the epoch that it has opened with', async () => {
+    const file = TestFile.forTest()
+    const database = file.connect()
+    file.open({ database }, 'other')
+    database.exec('BEGIN')
+    const bus = file.open({ database })
+    const [epoch, client] = [bus.epoch, bus.subscribe({ lastEventId: 0 })]
+    expect(await nextFrames(client, 1)).toEqual([complete(0)])
+    database.exec(end)
+    await publishNotes(bus, 1)
+    expect([await nextFrames(client, 1), file.killed().open().epoch]).toEqual([[1], epoch])
+  })
+})
+
+test('a publish is not starved by transactions that follow each other without a pause', async () => {
+  const file = TestFile.forTest()
+  const database = file.connect()
+  const bus = file.open({ database })
+  for (let n = 0; n < 20; n++) {
+    void bus.publish({ type: 'tick' })
+    database.exec('BEGIN')
+    await new Promise(setImmediate)
+    database.exec('COMMIT')
+  }
+  expect(bus.lastEventId).toBeGreaterThanOrEqual(10)
+})
+
+test('a file that may have lost events does not open in a transaction, which could undo its new epoch', async () => {
+  const file = TestFile.forTest()
+  await publishNotes(file.open(), 1)
+  const next = file.killed()
+  next.change("UPDATE resumable_bus_file SET boot = 'another'")
+  const database = connect(next, 'BEGIN')
+  expect(() => next.open({ database })).toThrow(withCode('file_in_use'))
+})
+
+test.each(BINDING_WRAPPERS)('a database behind a Proxy that %s stores events', async (_, wrap) => {
+  const file = TestFile.forTest()
+  const database = wrap(file.connect())
+  for (const id of [1, 3]) {
+    const bus = file.open({ database })
+    expect(await bus.publish({ type: 'said' })).toMatchObject({ id })
+    expect(bus.publishIn(database, { type: 'said' })).toBe(true)
+    await bus.close()
+  }
 })

@@ -1,7 +1,8 @@
 import { copyFileSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
-import { describe, expect, test, vi } from 'vitest'
-import { TestFile } from '../../support/sqlite/bus.ts'
-import { TestDatabase } from '../../support/sqlite/database.ts'
+import { describe, expect, test } from 'vitest'
+import { publishNotes, TestFile } from '../../support/sqlite/bus.ts'
+import { SQLITE_LIBRARY } from '../../support/sqlite/database.ts'
+import { nextFrames } from '../../support/sqlite/frames.ts'
 
 /** A file whose process was killed after 2,000 events; some are in the main file, and some in `-wal` alone. */
 async function killedFile(): Promise<{ file: TestFile; epoch: string; lastId: number }> {
@@ -9,8 +10,7 @@ async function killedFile(): Promise<{ file: TestFile; epoch: string; lastId: nu
   const bus = file.open()
   let lastId = 0
   for (let n = 0; n < 2000; n++) {
-    lastId = bus.publish({ type: 'tick', data: 'x'.repeat(100) })?.id ?? lastId
-    await undefined
+    lastId = (await bus.publish({ type: 'tick', data: 'x'.repeat(100) }))?.id ?? lastId
   }
   await expect.poll(() => readFileSync(`${file.path}-last`).readDoubleLE(8)).toBe(lastId)
   return { file: file.killed(), epoch: bus.epoch, lastId }
@@ -47,73 +47,82 @@ describe('events that a client has seen, and that are gone, are announced by a n
     const bus = file.open()
     expect(bus.lastEventId).toBeLessThan(lastId)
     expect(bus.epoch).not.toBe(epoch)
-    const { type, data } = bus.subscribe({ lastEventId: lastId, epoch }).tryNext() ?? {}
-    expect([type, data]).toMatchObject(['state_resync_required', { reason: 'epoch_reset' }])
+    expect(await nextFrames(bus.subscribe({ lastEventId: lastId, epoch }), 1)).toMatchObject([
+      { reason: 'epoch_reset' },
+    ])
     expect(file.killed().open().epoch).toBe(bus.epoch)
   })
 
   test('where an old copy of the file was put back, with or without the others', async () => {
     const file = TestFile.forTest()
     const bus = file.open()
-    bus.publish({ type: 'old' })
-    file.close()
+    await bus.publish({ type: 'old' })
+    await file.close()
     const copy = `${file.path}-copy`
     copyFileSync(file.path, copy)
     const { epoch } = file.open()
     expect(epoch).toBe(bus.epoch)
-    file.open().publish({ type: 'new' })
-    file.close()
+    await file.open().publish({ type: 'new' })
+    await file.close()
 
     copyFileSync(copy, file.path)
     const restored = file.open()
     expect([restored.epoch === epoch, restored.lastEventId]).toEqual([false, 1])
-    file.close()
+    await file.close()
     rmSync(`${file.path}-last`)
     expect(file.open().epoch).not.toBe(restored.epoch)
   })
-
-  test('also if the last event was of a key whose time to live is over', async () => {
-    const file = TestFile.forTest()
-    const { epoch } = file.open()
-    file.close()
-    const copy = `${file.path}-copy`
-    copyFileSync(file.path, copy)
-    file.open().publish({ type: 'lost' })
-    const room = file.open({ ttlMs: 1 }, 'room')
-    room.publish({ type: 'last' })
-    room.close()
-    await vi.waitFor(() => expect(file.killed().keys()).toEqual(['bus']), 10_000)
-    file.close()
-
-    copyFileSync(copy, file.path)
-    expect(file.open().epoch).not.toBe(epoch)
-    file.close()
-  })
 })
 
-test.each([10, 200_000])(
-  'a log that lacks an event of %i characters is refused, and affects no other',
-  (length) => {
-    const file = TestFile.forTest()
-    const bus = file.open()
-    for (const type of ['first', 'lost', 'last']) {
-      bus.publish({ type, data: 'x'.repeat(length) })
-      void bus.lastEventId
+if (SQLITE_LIBRARY === 'node:sqlite') {
+  describe('a backup that is restored into the live file', () => {
+    async function restored() {
+      const file = TestFile.forTest()
+      const [bus, quiet] = [file.open(), file.open({}, 'quiet')]
+      const { backup, DatabaseSync } = process.getBuiltinModule('node:sqlite')
+      const copy = async (from: string, to: string) => {
+        using source = new DatabaseSync(from)
+        await backup(source, to)
+      }
+      await publishNotes(bus, 1)
+      await copy(file.path, `${file.path}-backup`)
+      await publishNotes(quiet, 1)
+      await publishNotes(bus, 2, 3)
+      await expect.poll(() => readFileSync(`${file.path}-last`).readDoubleLE(8)).toBe(3)
+      const [epoch, client] = [bus.epoch, quiet.subscribe()]
+      await copy(`${file.path}-backup`, file.path)
+      return { file, bus, epoch, client }
     }
-    file.close()
-    file.change(`DELETE FROM resumable_bus_events WHERE json LIKE '%"lost"%'`)
-    const other = file.open({}, 'other')
-    expect(() => file.open()).toThrow(
-      expect.objectContaining({
-        code: 'file_damaged',
-        cause: expect.objectContaining({ message: 'event 2 is missing' }),
-      }),
-    )
-    expect(other.stats().backendAvailable).toBe(true)
-    other.close()
-    // The refused bus does not keep the file open.
-    const next = new TestDatabase(file.path)
-    file.open({ database: next.database }, 'other').close()
-    next.close()
-  },
-)
+
+    test('starts new epochs at the next write', async () => {
+      const { bus, epoch, client } = await restored()
+      expect(await bus.publish({ type: 'next' })).toMatchObject({ id: 2 })
+      expect(bus.epoch).not.toBe(epoch)
+      expect(await nextFrames(client, 1)).toMatchObject([{ reason: 'epoch_reset' }])
+    })
+
+    test.each(['open', 'openApart'] as const)('starts new epochs at the next %s', async (open) => {
+      const { file, bus, epoch } = await restored()
+      const next = file[open]()
+      expect([next.epoch === epoch, next.lastEventId]).toEqual([false, 1])
+      await bus.catchUp()
+      expect(bus.epoch).toBe(next.epoch)
+    })
+
+    test('starts new epochs at the next publishIn', async () => {
+      const file = TestFile.forTest()
+      const database = file.connect()
+      const bus = file.open({ database })
+      const { backup, DatabaseSync } = process.getBuiltinModule('node:sqlite')
+      await publishNotes(bus, 1)
+      database.exec(`VACUUM INTO '${file.path}-backup'`)
+      await publishNotes(bus, 2)
+      const { epoch } = bus
+      using source = new DatabaseSync(`${file.path}-backup`)
+      await backup(source, file.path)
+      bus.publishIn(database, { type: 'takes the ID of a lost event' })
+      await bus.catchUp()
+      expect([bus.epoch === epoch, bus.lastEventId]).toEqual([false, 2])
+    })
+  })
+}

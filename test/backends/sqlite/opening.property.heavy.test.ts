@@ -1,5 +1,6 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
+import type { SqliteBus } from '../../../src/backends/sqlite/index.ts'
 import { EventBus, type Frame, readHistory, type SubscribeOptions } from '../../../src/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 import { TestFile } from '../../support/sqlite/bus.ts'
@@ -21,22 +22,25 @@ const step = fc.oneof(
 )
 
 /** What a reader can see of a bus. Texts are given by their length. */
-async function viewOf(bus: EventBus, cursor: number) {
+async function viewOf(bus: EventBus | SqliteBus, cursor: number) {
   const brief = ({ data, ...rest }: Frame) => ({
     ...rest,
     data: typeof data === 'string' ? data.length : data,
   })
-  const framesOf = (options: SubscribeOptions) => {
-    const subscription = bus.subscribe(options)
+  const framesOf = async (options: SubscribeOptions) => {
     const frames = []
-    for (let frame = subscription.tryNext(); frame; frame = subscription.tryNext()) frames.push(brief(frame))
-    void subscription.return()
+    for await (const frame of bus.subscribe(options)) {
+      frames.push(brief(frame))
+      if (frame.type === 'replay_complete') break
+    }
     return frames
   }
   const { events, ...page } = await readHistory(bus, { after: cursor, limit: 20 })
   return {
-    bounds: [bus.earliestAvailableId, bus.lastEventId, bus.stats().ringEvents],
-    replays: [{ lastEventId: cursor }, { from: 'earliest' as const }, { from: { last: 7 } }].map(framesOf),
+    bounds: [bus.earliestAvailableId, bus.lastEventId],
+    replays: await Promise.all(
+      [{ lastEventId: cursor }, { from: 'earliest' as const }, { from: { last: 7 } }].map(framesOf),
+    ),
     page: { ...page, events: events.map(brief) },
   }
 }
@@ -61,20 +65,20 @@ test(
               for (let n = 0; n < one.count; n++) {
                 const input = { type: 'line', data: TEXT.slice(0, one.length) }
                 const options = { idempotencyKey: hasKeys && n === 0 ? one.key : undefined }
-                expect(bus.publish(input, options)?.id).toBe(model.publish(input, options)?.id)
+                expect((await bus.publish(input, options))?.id).toBe(model.publish(input, options)?.id)
               }
               continue
             }
             const id = Math.floor((model.lastEventId * one.percent) / 100)
-            if (one.what === 'trim') for (const each of [bus, model]) each.trim(id)
+            if (one.what === 'trim') for (const each of [bus, model]) await each.trim(id)
             else {
-              bus.close()
+              await bus.close()
               bus = file.open({ ringSize })
             }
             expect(await viewOf(bus, id)).toEqual(await viewOf(model, id))
           }
         } finally {
-          file.remove()
+          await file.remove()
         }
       }),
       runs(25),

@@ -3,11 +3,10 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { createProjection, type Snapshot } from '../../../src/extensions/state/index.ts'
-import { publish } from '../../support/bus/bus.ts'
 import { range } from '../../support/bus/frames.ts'
 import { fakeClock } from '../../support/http/surfaces.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
-import { TestFile } from '../../support/sqlite/bus.ts'
+import { publishNotes, TestFile } from '../../support/sqlite/bus.ts'
 
 const RING_SIZE = 6
 
@@ -42,15 +41,15 @@ test(
       for (const [what, count] of plan) {
         // A ring must cover the events of a second.
         if (what !== 'restart') await clock.pass(1000)
-        if (what === 'publish') publish(bus, count)
+        if (what === 'publish') await publishNotes(bus, 1, count)
         if (what === 'restart') {
-          file.close()
+          await file.close()
           bus = await start()
         }
       }
-      file.close()
+      await file.close()
       await start()
-      file.remove()
+      await file.remove()
     }
     return fc.assert(fc.asyncProperty(steps, follow), runs(20))
   },

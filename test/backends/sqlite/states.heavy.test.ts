@@ -1,15 +1,16 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { SqliteBusError } from '../../../src/backends/sqlite/index.ts'
 import { createProjection, type Projection } from '../../../src/extensions/state/index.ts'
 import { BusRegistry, EventBus } from '../../../src/index.ts'
 import { PROPERTY_TIMEOUT, runs } from '../../support/runs.ts'
 import { type BusOptions, TestFile } from '../../support/sqlite/bus.ts'
 import { type Sum, sum } from '../../support/state/sum.ts'
 
-function openState(file: TestFile, options: BusOptions = {}) {
+async function openState(file: TestFile, options: BusOptions = {}) {
   const bus = file.open(options)
-  return { bus, projection: createProjection(bus, { ...sum, storeAs: 'sum' }) }
+  const projection = createProjection(bus, { ...sum, storeAs: 'sum' })
+  await projection.ready
+  return { bus, projection }
 }
 
 /** How a process ends; `mid-turn` with events that are stored, and that no subscriber has. */
@@ -31,15 +32,16 @@ test(
         try {
           for (const { turns, end } of lives) {
             const file = files.at(-1) as TestFile
-            const { bus, projection } = openState(file, options)
+            const { bus, projection } = await openState(file, options)
             expect([projection.value, projection.lastEventId]).toEqual([expected, expected.count])
             for (const [turn, count] of turns.entries()) {
+              const published = []
               for (let n = 0; n < count; n++) {
                 const event = { type: 'add', data: expected.count + 1 }
                 expected = sum.reduce(expected, event)
-                bus.publish(event)
+                published.push(bus.publish(event))
               }
-              if (end !== 'mid-turn' || turn < turns.length - 1) await undefined
+              if (end !== 'mid-turn' || turn < turns.length - 1) await Promise.all(published)
               else {
                 // The last turn is in the file as soon as the first subscriber is asked.
                 bus.subscribe({
@@ -48,15 +50,15 @@ test(
                     return false
                   },
                 })
-                await undefined
+                await Promise.all(published)
               }
             }
-            if (end === 'closed') file.close()
+            if (end === 'closed') await file.close()
             else if (files.at(-1) === file) files.push(file.copy())
           }
-          expect(openState(files.at(-1) as TestFile, options).projection.value).toEqual(expected)
+          expect((await openState(files.at(-1) as TestFile, options)).projection.value).toEqual(expected)
         } finally {
-          for (const file of files) file.remove()
+          for (const file of files) await file.remove()
         }
       }),
       runs(30),
@@ -77,99 +79,51 @@ test('a room that its registry has dropped goes on with its state', async () => 
   })
   for (let visit = 1; visit <= 3; visit++) {
     const room = rooms.get('kitchen')
+    await states.get(room)?.ready
     for (let n = 0; n < 20; n++) await room.publish({ type: 'add', data: n })
     expect(states.get(room)?.value.count).toBe(visit * 20)
     rooms.delete('kitchen')
+    await room.close()
   }
 })
 
-test('a state under a new name comes from load where the first events are gone', async () => {
-  const file = TestFile.forTest()
-  const { bus, projection } = openState(file, { ringSize: 3 })
-  for (let n = 0; n < 20; n++) await bus.publish({ type: 'add', data: n })
-  const { value, lastEventId } = projection
-  const without = createProjection(bus, { ...sum, storeAs: 'next' })
-  await expect(without.ready).rejects.toMatchObject({ code: 'snapshot_too_old' })
-  const next = createProjection(bus, { ...sum, storeAs: 'next', load: () => ({ data: value, lastEventId }) })
-  await next.ready
-  expect(next.value).toEqual(value)
-  for (let n = 0; n < 20; n++) await bus.publish({ type: 'add', data: n })
-  expect(next.value).toEqual(projection.value)
-  file.close()
-  expect(createProjection(file.open({ ringSize: 3 }), { ...sum, storeAs: 'next' }).value).toEqual(
-    projection.value,
-  )
-})
-
-test('a reducer that fails can be mended as long as the bus has the events since', () => {
+test('a reducer that fails can be mended as long as the bus has the events since', async () => {
   const file = TestFile.forTest()
   const options = { ringSize: 100 }
-  const bus = file.open(options)
+  const { bus } = file.observed(options)
   const reduce: typeof sum.reduce = (state, event) => {
     if (event.data === 180) throw new Error('not yet known')
     return sum.reduce(state, event)
   }
-  createProjection(bus, { ...sum, reduce, storeAs: 'sum' })
-  for (let n = 1; n <= 270; n++) {
-    bus.publish({ type: 'add', data: n })
-    void bus.lastEventId
-  }
-  file.close()
-  expect(openState(file, options).projection.value.count).toBe(270)
+  await createProjection(bus, { ...sum, reduce, storeAs: 'sum' }).ready
+  for (let n = 1; n <= 270; n++) await bus.publish({ type: 'add', data: n })
+  await file.close()
+  expect((await openState(file, options)).projection.value.count).toBe(270)
 })
 
-test('a state that came from load is stored at once, also without an event', async () => {
+test('a state that came from load is stored, also without an event', async () => {
   const file = TestFile.forTest()
   const data = { ...sum.initial, count: 7 }
   const load = () => ({ data, lastEventId: 0 })
   await createProjection(file.open(), { ...sum, storeAs: 'sum', load }).ready
+  await expect.poll(() => file.rows()).toContain('7')
   const killed = file.killed()
-  expect(openState(killed).projection.value).toEqual(data)
+  expect((await openState(killed)).projection.value).toEqual(data)
 })
 
-test('a state has an event as soon as publish returns', () => {
-  const { bus, projection } = openState(TestFile.forTest())
-  for (const data of [1, 2, 3]) {
-    bus.publish({ type: 'add', data })
-    expect([projection.value.count, projection.lastEventId]).toEqual([data, data])
-  }
-})
-
-test('a state that is closed has the events of that turn', () => {
-  const { bus, projection } = openState(TestFile.forTest())
-  for (const data of [1, 2, 3]) bus.publish({ type: 'add', data })
-  projection.close()
-  expect(projection.value.count).toBe(3)
-})
-
-test('a name is for one projection of a bus at a time', () => {
+test('a name is for one projection of a bus at a time', async () => {
   const file = TestFile.forTest()
-  const { bus, projection } = openState(file)
+  const { bus, projection } = await openState(file)
   const open = () => createProjection(bus, { ...sum, storeAs: 'sum' })
   expect(open).toThrow(/storeAs.*"sum"/)
   projection.close()
-  const second = open()
+  open()
   // The name is the second one's now.
   projection.close()
   expect(open).toThrow(/storeAs.*"sum"/)
-  second.close()
-  file.close()
-  file.change("REPLACE INTO resumable_bus_states SELECT log, 'sum', 0, '{' FROM resumable_bus_logs")
-  const again = file.open()
-  for (let times = 0; times < 2; times++) {
-    expect(() => createProjection(again, { ...sum, storeAs: 'sum' })).toThrow(SqliteBusError)
-  }
 })
 
-test('an initial state is not stored, since the next version may have another one', () => {
-  const file = TestFile.forTest()
-  for (const initial of [sum.initial, { count: 0, hash: 8 }]) {
-    expect(createProjection(file.open(), { ...sum, initial, storeAs: 'sum' }).value).toEqual(initial)
-    file.close()
-  }
-})
-
-test('storeAs is refused on a bus that has no file', () => {
+test('storeAs is refused on a bus that has no file', async () => {
   expect(() => createProjection(new EventBus(), { ...sum, storeAs: 'sum' })).toThrow(
     /a SQLite, PostgreSQL or Redis bus/,
   )

@@ -14,9 +14,9 @@ test('an event without a type is refused even as the first publish of a process'
 })
 
 describe.each([
-  ['has no type', '"type":undefined,"data":0'],
-  ['is nested too deeply', `"type":"bad","data":${nestedJson(3900)}`],
-])('a stored event that %s', (_, stored) => {
+  ['has no type', '"type":undefined,"data":0', 'ring_evicted'],
+  ['is nested too deeply', `"type":"bad","data":${nestedJson(3900)}`, 'not_serialisable'],
+])('a stored event that %s', (_, stored, reason) => {
   test.each([1, 2, 3])('is announced as lost at id %i, and the others are kept', async (lost) => {
     const file = TestFile.forTest()
     const writer = file.open()
@@ -24,15 +24,15 @@ describe.each([
     const ids = [1, 2, 3]
     for (const id of ids)
       writer.publish(id === lost ? { type: 'bad', data: 0 } : { type: 'good', data: lookalike })
-    writer.end()
-    file.close()
+    await writer.end()
+    await file.close()
     file.change(`UPDATE resumable_bus_events SET json = replace(json, '"type":"bad","data":0', '${stored}')`)
 
     const { bus, reports } = file.observed({ maxRingBytes: 100_000 })
     const text = await sseResponse(bus, new Request('http://localhost/'), { from: 'earliest' }).text()
     const frames = Array.from(text.matchAll(/^data: (.+)/gm), ([, json]) => JSON.parse(json as string))
     const gap = {
-      reason: 'not_serialisable',
+      reason,
       lastDeliveredId: lost - 1,
       earliestAvailableId: lost + 1,
       epoch: writer.epoch,

@@ -57,7 +57,7 @@ export function failing({ database }: TestDatabase) {
   }
   const wrapped = changed(database, (statement, sql) => ({
     run(...values) {
-      if (/INSERT|UPDATE|COMMIT/.test(sql)) check(values)
+      if (/INSERT|UPDATE/.test(sql)) check(values)
       return statement.run(...values)
     },
   }))

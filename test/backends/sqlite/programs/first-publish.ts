@@ -8,6 +8,6 @@ const bus = createSqliteBus({
   key: 'bus',
   onDiagnostic() {},
 })
-const ids = [bus.publish({ data: 1 } as never)?.id, bus.publish({ type: 'tick' })?.id]
-bus.close()
-process.on('message', () => process.send?.(ids))
+const published = [bus.publish({ data: 1 } as never), bus.publish({ type: 'tick' })]
+void bus.close()
+process.on('message', async () => process.send?.((await Promise.all(published)).map((event) => event?.id)))

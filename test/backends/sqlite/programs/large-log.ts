@@ -1,6 +1,5 @@
 /** Fills a room to ten times `maxTotalBytes` unless it is full, replays it, and reports what it has read. */
 
-import { setImmediate as nextTurn } from 'node:timers/promises'
 import { createSqliteBus } from '../../../../src/backends/sqlite/index.ts'
 import { createProjection } from '../../../../src/extensions/state/index.ts'
 import { BusRegistry } from '../../../../src/index.ts'
@@ -11,18 +10,20 @@ const { source } = new TestDatabase(path)
 
 async function main(): Promise<void> {
   let reduced = 0
+  let ready: Promise<unknown> | undefined
   const rooms = new BusRegistry({
     maxTotalBytes: 8_000_000,
     create(key) {
       const bus = createSqliteBus({ ...source, key })
-      createProjection(bus, { initial: 0, reduce: () => ++reduced, storeAs })
+      ready = createProjection(bus, { initial: 0, reduce: () => ++reduced, storeAs }).ready
       return bus
     },
   })
   const bus = rooms.get('room')
+  await ready
   while (bus.lastEventId < 4000) {
-    for (let n = 0; n < 10; n++) bus.publish({ type: 'saved', data: Buffer.alloc(20_000, 'x').toString() })
-    await nextTurn()
+    const data = () => Buffer.alloc(20_000, 'x').toString()
+    await Promise.all(Array.from({ length: 10 }, () => bus.publish({ type: 'saved', data: data() })))
   }
   let replayed = 0
   for await (const { id } of bus.subscribe({ lastEventId: 0 })) {

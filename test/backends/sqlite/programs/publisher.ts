@@ -1,6 +1,6 @@
 /**
  * A server that is killed again and again: serves a bus in a file, and publishes to it in bursts of many sizes. It says each id
- * that `publish` has returned, a turn later.
+ * that `publish` has resolved with.
  */
 
 import { createServer } from 'node:http'
@@ -13,14 +13,13 @@ const [path = '', port = '0'] = process.argv.slice(2)
 const bus = createSqliteBus({ ...new TestDatabase(path).source, key: 'bus', ringSize: 1_000_000 })
 const server = createServer((req, res) => void serveSse(bus, req, res, { retryMs: 0 }))
 
-function publishOn(burst: number): void {
-  let last = 0
-  for (let n = 0; n < burst; n++) last = bus.publish({ type: 'tick', data: { burst, n } })?.id ?? last
-  // After the microtask that ends the turn, and slow enough that the ring covers a client that waits to connect again.
-  setTimeout(() => {
-    process.send?.({ published: last })
-    publishOn((burst * 7) % 23)
-  }, 1)
+async function publishOn(burst: number): Promise<void> {
+  const events = await Promise.all(
+    Array.from({ length: burst }, (_, n) => bus.publish({ type: 'tick', data: { burst, n } })),
+  )
+  process.send?.({ published: events.at(-1)?.id })
+  // Slow enough that the ring covers a client that waits to connect again.
+  setTimeout(() => publishOn((burst * 7) % 23), 1)
 }
 
 server.listen(Number(port), '127.0.0.1', () => {
@@ -29,5 +28,5 @@ server.listen(Number(port), '127.0.0.1', () => {
     epoch: bus.epoch,
     head: bus.lastEventId,
   })
-  publishOn(1)
+  void publishOn(1)
 })
