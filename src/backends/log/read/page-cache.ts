@@ -8,11 +8,13 @@
  */
 
 import type { BusEvent } from '../../../core/api/event.ts'
+import { memoryLimit } from '../../../core/memory/heap.ts'
 import { Deadline } from '../../../util/deadline.ts'
 import { onAbort } from '../../../util/on-abort.ts'
 
 /** Characters of JSON, for all logs of a process together. */
 const MAX_CACHED_LENGTH = 32 * 2 ** 20
+const MIN_CACHED_LENGTH = 8 * 2 ** 20
 /** Added for each event, since a small one takes far more memory than its JSON. */
 const EVENT_OVERHEAD = 200
 /** Clients reconnect with backoff, so they arrive over several seconds. */
@@ -198,7 +200,8 @@ export class PageCache {
   #add({ events, length }: Page): CachedPage {
     const lastId = (events.at(-1) as BusEvent).id
     const cost = length + events.length * EVENT_OVERHEAD
-    const siblings = this.#isClosed || cost > MAX_CACHED_LENGTH ? undefined : this.#pages
+    const maxCost = Math.min(Math.max(memoryLimit() / 2, MIN_CACHED_LENGTH), MAX_CACHED_LENGTH)
+    const siblings = this.#isClosed || cost > maxCost ? undefined : this.#pages
     const page = { events, lastId, cost, siblings, leases: 0 }
     allPages.add(page)
     totalCost += cost
@@ -208,7 +211,7 @@ export class PageCache {
       this.trim(this.#trimmedId)
     }
     for (const oldest of allPages) {
-      if (totalCost <= MAX_CACHED_LENGTH || oldest === page) break
+      if (totalCost <= maxCost || oldest === page) break
       oldest.siblings?.splice(indexAfter(oldest.siblings, oldest.lastId - 1), 1)
       oldest.events = []
       uncount(oldest)

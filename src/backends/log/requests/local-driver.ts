@@ -28,7 +28,11 @@ export interface LocalDriver {
    * Appends synchronously, in whatever epoch the log has. Returns the entry of each write: its own, or the one from `fromId` on that has
    * its key, or none after the end. Returns undefined if nothing could be stored.
    */
-  appendNow(writes: readonly PendingWrite[], fromId: number): readonly (LogEntry | undefined)[] | undefined
+  appendNow(
+    writes: readonly PendingWrite[],
+    dedupKey: string,
+    fromId: number,
+  ): readonly (LogEntry | undefined)[] | undefined
   /** The bus is closed. Its last requests may follow, but the user's next statement may also close the database. */
   onBusClose(): void
 }

@@ -96,17 +96,21 @@ const HOLD_COLUMNS = `
 `
 
 /**
- * For several processes. `generation` grows whenever logs are deleted or get new epochs, and `seed` decides the epoch of the next new log.
+ * For several processes. `generation` grows whenever logs are deleted or get new epochs, and `seed` decides the epochs of new logs.
+ * It changes when a log is deleted, even by hand, so that its key does not get the same epoch again.
  * The events from `first_id` on are stored. Those before `live_id` have expired, and are held for a projection. `lost_holds` is
  * the JSON of `LostHolds`, and `batch` is described in rows.ts.
  */
 const SHARED_COLUMNS = `
+  ALTER TABLE main.resumable_bus_file ADD COLUMN boot_time INTEGER;
   ALTER TABLE main.resumable_bus_logs ADD COLUMN first_id INTEGER NOT NULL DEFAULT 1;
   ALTER TABLE main.resumable_bus_logs ADD COLUMN live_id INTEGER NOT NULL DEFAULT 1;
   ALTER TABLE main.resumable_bus_logs ADD COLUMN lost_holds TEXT;
   ALTER TABLE main.resumable_bus_events ADD COLUMN batch TEXT;
   CREATE TABLE main.resumable_bus_generation (generation INTEGER NOT NULL, seed TEXT NOT NULL) STRICT;
   INSERT INTO main.resumable_bus_generation VALUES (0, hex(randomblob(16)));
+  CREATE TRIGGER main.resumable_bus_deleted_log AFTER DELETE ON resumable_bus_logs
+    BEGIN UPDATE resumable_bus_generation SET seed = hex(randomblob(16)); END;
   CREATE TABLE main.resumable_bus_keys (
     log INTEGER NOT NULL,
     key TEXT NOT NULL,
