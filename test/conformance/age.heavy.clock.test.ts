@@ -70,8 +70,8 @@ const BACKENDS: Record<string, (options: OpenOptions) => Subject | Promise<Subje
     const [source, key] = [file, `bus ${++keys}`]
     const countStored = () => {
       const copy = source.copy()
-      const { ringEvents } = copy.open({}, key).stats()
-      copy.remove()
+      const { ringEvents } = copy.open({ readOnly: true }, key).stats()
+      void copy.remove()
       return ringEvents
     }
     return { bus: source.open(options, key), countStored }

@@ -28,7 +28,7 @@ function expectAllAcknowledged(nodes: readonly Records[], lastEventId: number): 
 }
 
 /** The rules of racing.ts, on a real server. */
-export function racing(start: () => Promise<Server>): void {
+export function racing(start: () => Promise<Server>, { allowsProcesses = true } = {}): void {
   it('two nodes that race see no duplicate, no silent gap and no trimmed event', {
     timeout: 2 * PROPERTY_TIMEOUT,
   }, async () => {
@@ -50,6 +50,8 @@ export function racing(start: () => Promise<Server>): void {
       runs(20),
     )
   })
+
+  if (!allowsProcesses) return
 
   it('nor do two processes', { timeout: 2 * PROPERTY_TIMEOUT }, async () => {
     const server = await start()

@@ -1,7 +1,9 @@
 import { expect, it } from 'vitest'
 import { readHistory } from '../../src/index.ts'
 import { range } from '../support/bus/frames.ts'
+import { Follower } from '../support/log/shared-bus.ts'
 import { TestFile } from '../support/sqlite/bus.ts'
+import { CAN_SHARE } from '../support/sqlite/database.ts'
 import { until } from '../support/until.ts'
 import { BURSTS, expectOnce, paymentOf, Retrier } from './retrying.ts'
 
@@ -29,8 +31,8 @@ it('a publisher that retries on SQLite stores each key once through kills', asyn
       const survivors = acknowledgments
         .slice(-keys.length)
         .filter(({ event }) => paymentOf(event).by === name)
-      // Only the first event of a turn is committed before `publish` returns.
-      if (diesWhen) expect(survivors).toHaveLength(diesWhen === 'stored' ? burst : 1)
+      // Nothing is committed before `publish` returns.
+      if (diesWhen) expect(survivors).toHaveLength(diesWhen === 'stored' ? burst : 0)
       else expect(survivors).not.toEqual([])
     }
   }
@@ -40,3 +42,32 @@ it('a publisher that retries on SQLite stores each key once through kills', asyn
   const { events } = await readHistory(file.open({}, 'payments'), { limit: 1000 })
   expectOnce(allKeys, events, [retrier])
 })
+
+if (CAN_SHARE) {
+  it('processes that race for the same keys store each once, also if one is killed', async () => {
+    const file = TestFile.forTest()
+    const observer = file.open({}, 'payments')
+    const { events, resyncs } = new Follower(observer)
+    const victim = new Retrier('sqlite', file.path)
+    const rivals = range(1, 2).map(() => new Retrier('sqlite', file.path))
+    const retriers = [victim, ...rivals]
+    await Promise.all(retriers.map((retrier) => retrier.start()))
+    const allKeys: string[] = []
+
+    for (const burst of BURSTS) {
+      for (const diesWhen of ['published', 'stored'] as const) {
+        const keys = range(1, 100).map((n) => `${allKeys.length + n}`)
+        allKeys.push(...keys)
+        victim.program.send({ keys, burst, diesWhen })
+        const races = rivals.map((rival, at) => rival.run({ keys: at ? keys : [...keys].reverse(), burst }))
+        await Promise.all([victim.restart(), ...races])
+      }
+    }
+
+    await Promise.all(retriers.map((retrier) => retrier.run({ keys: allKeys, burst: 50 })))
+    await observer.catchUp()
+    await until(() => events.length === observer.lastEventId)
+    expect(resyncs).toEqual([])
+    expectOnce(allKeys, events, retriers)
+  })
+}

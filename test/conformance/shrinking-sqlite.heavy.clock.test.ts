@@ -1,21 +1,14 @@
 import { describe, onTestFinished, vi } from 'vitest'
-import { createSqliteBus } from '../../src/backends/sqlite/index.ts'
-import { TestDatabase } from '../support/sqlite/database.ts'
+import { TestFile } from '../support/sqlite/bus.ts'
 import { MAX_AGE_MS, shrinkingRules } from './shrinking.ts'
 
 describe('a bus without a ringSize on SQLite', () => {
-  shrinkingRules(
-    async () => {
-      const opened = new TestDatabase(':memory:')
-      onTestFinished(() => {
-        vi.useRealTimers()
-        opened.close()
-      })
-      return {
-        open: async (limits) => createSqliteBus({ database: opened.database, key: 'room', ...limits }),
-        age: async () => void vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 2 * MAX_AGE_MS }),
-      }
-    },
-    { isShared: false },
-  )
+  shrinkingRules(async () => {
+    const file = TestFile.forTest()
+    onTestFinished(() => void vi.useRealTimers())
+    return {
+      open: async (limits) => file.openApart(limits),
+      age: async () => void vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 2 * MAX_AGE_MS }),
+    }
+  })
 })

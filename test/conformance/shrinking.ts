@@ -27,7 +27,7 @@ const LONG = 10_500
 const BATCH = 500
 
 /** Declares the tests. `create` returns a new, empty log. */
-export function shrinkingRules(create: () => Promise<StoredLog>, { isShared = true } = {}): void {
+export function shrinkingRules(create: () => Promise<StoredLog>): void {
   vi.setConfig({ testTimeout: 60_000 })
 
   async function setUp() {
@@ -128,9 +128,6 @@ export function shrinkingRules(create: () => Promise<StoredLog>, { isShared = tr
       expect(await countStored()).toSatisfy(isBetween(ringSize, ringSize + 2000))
     },
   )
-
-  // SQLite has no `readOnly`, and one bus at a time for each key.
-  if (!isShared) return
 
   it('keeps a larger ring that came after it was opened', async () => {
     const { open, visit, countStored } = await setUp()

@@ -25,8 +25,11 @@ async function readyIdsOn(...args: Parameters<typeof idsOn>): Promise<number[]> 
   return projection.value
 }
 
-/** How every shared backend keeps a stored state within reach of its log. For files that may fake the clock. */
-export function describeStateBursts(name: string, start: Start): void {
+/**
+ * How every shared backend keeps a stored state within reach of its log. For files that may fake the clock.
+ * `deletionStep` is how many events a small log deletes at a time.
+ */
+export function describeStateBursts(name: string, start: Start, { deletionStep = 1 } = {}): void {
   describe(`a stored state on ${name}`, () => {
     it('gets the events that left the log while it was loading', async () => {
       const { bus } = await (await start())(SMALL)
@@ -49,7 +52,7 @@ export function describeStateBursts(name: string, start: Start): void {
       const open = await start()
       const options = { ...SMALL, maxAgeMs: fate === 'expired' ? 100 : 0 }
       const { bus } = await open(options)
-      await publishTogether(bus, fate === 'evicted' ? 1011 : 20)
+      await publishTogether(bus, fate === 'evicted' ? 1010 + deletionStep : 20)
       if (fate === 'trimmed') await bus.trim(1)
       if (fate === 'expired') await until(() => bus.earliestAvailableId === 21)
       await expect(readyIdsOn((await open(options)).bus)).rejects.toMatchObject({

@@ -108,13 +108,14 @@ export function states(start: StartSite): void {
       [60_000, [{ type: 'callback_error', error: { code: 'state_may_expire' } }]],
       [0, []],
     ])(
-      'with `storeAs` alone is warned at once if events can expire (maxAgeMs %i)',
+      'with `storeAs` alone is warned at once if it can lose expired events (maxAgeMs %i)',
       async (maxAgeMs, warnings) => {
-        const { bus, reports } = await (await start()).node({ maxAgeMs })
+        const site = await start()
+        const { bus, reports } = await site.node({ maxAgeMs })
         createProjection(bus, { ...ids, storeAs: 'loaded', load: () => ({ data: [], lastEventId: 0 }) })
         expect(reports).toEqual([])
         createProjection(bus, { ...ids, storeAs: 'ids' })
-        expect(reports).toMatchObject(warnings)
+        expect(reports).toMatchObject(site.holdsExpiredEvents ? [] : warnings)
       },
     )
 

@@ -83,8 +83,8 @@ export function useWorld(backend: Backend): World {
   const open = async (options: OpenOptions = {}) => {
     const backing = await backend.open(options)
     const one: Opened = {
-      ...(backing.another && { reopen: () => Promise.resolve(backing.bus.close()).then(backing.another) }),
       ...backing,
+      ...(backing.another && { reopen: () => Promise.resolve(backing.bus.close()).then(backing.another) }),
       close: async () => {
         if (opened.delete(one)) await backing.close()
       },

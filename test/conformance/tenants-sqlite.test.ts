@@ -28,7 +28,7 @@ it.each(['files', 'memory'])('tenants behind a Proxy stay apart on SQLite in %s'
   )
 })
 
-it('a Proxy that logs statements still sees them', () => {
+it('a Proxy that logs statements still sees them', async () => {
   const statements: string[] = []
   const database = new Proxy(lazilyBound(databaseAt(':memory:')), {
     get: (target, name) =>
@@ -36,6 +36,6 @@ it('a Proxy that logs statements still sees them', () => {
         ? (sql: string) => statements.push(sql) && target.prepare(sql)
         : Reflect.get(target, name),
   })
-  createSqliteBus({ database, key: 'room' }).close()
+  await createSqliteBus({ database, key: 'room' }).close()
   expect(statements).toContainEqual(expect.stringContaining('INSERT'))
 })

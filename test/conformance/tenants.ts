@@ -3,7 +3,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { expect, onTestFinished } from 'vitest'
 import type { LogBus } from '../../src/backends/log/index.ts'
-import type { SqliteBus } from '../../src/backends/sqlite/index.ts'
 import { readHistory } from '../../src/index.ts'
 import { until } from '../support/until.ts'
 
@@ -38,7 +37,7 @@ export function tenantApp<Client extends object>(style: ProxyStyle, fallback?: C
 
 interface Tenants<Client> {
   readonly clients: readonly [Client, Client]
-  open(client: Client, key: string): Promise<LogBus> | SqliteBus
+  open(client: Client, key: string): LogBus | Promise<LogBus>
   /** Ends the connections of all buses. */
   disconnect?(): Promise<unknown>
 }
@@ -77,7 +76,7 @@ export async function expectIsolation<Client extends object>(
   }
 }
 
-function dataOf(bus: LogBus | SqliteBus): unknown[] {
+function dataOf(bus: LogBus): unknown[] {
   const heard: unknown[] = []
   void (async () => {
     for await (const { data } of bus.subscribe()) heard.push(data)

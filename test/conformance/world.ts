@@ -43,7 +43,7 @@ export interface Opened {
   overwriteState?(name: string, json: string, lastEventId: number): unknown
   /** A further node on the same log, with the same options. */
   another?(): Promise<ConformingBus>
-  /** Closes `bus`, and opens its log again with the same options, as a new process would. Default: by way of `another`. */
+  /** Closes `bus`, and opens its log again with the same options, as a new process would. The suite derives it from `another`. */
   reopen?(): Promise<ConformingBus>
   /** Closes every node and frees what they hold. */
   close(): Promise<void>
@@ -57,7 +57,7 @@ export type Trait =
   | 'lasting replay'
   /** `stats()` has `ringEvents` and `ringBytes` of the log. */
   | 'ring figures'
-  /** `open` returns `reopen` and `overwriteState`, and projections may have `storeAs`. */
+  /** `open` returns `overwriteState`, and projections may have `storeAs`. Requires 'several nodes'. */
   | 'storage'
   /** `open` returns `another`. */
   | 'several nodes'
@@ -65,7 +65,7 @@ export type Trait =
 export interface Backend {
   readonly supports: readonly Trait[]
   /** A new log with nothing in it, and a node on it. Rejects for bad options as `new EventBus` throws. */
-  open(options: OpenOptions): Promise<Opened>
+  open(options: OpenOptions): Promise<Omit<Opened, 'reopen'>>
 }
 
 /** What each part of the suite is given: everything opened is closed after the test. */

@@ -62,8 +62,6 @@ async function run(bus: BusLike, { keys, burst, diesWhen }: Job): Promise<void> 
   const pay = async (key: string) => {
     const event = await retry(() => bus.publish({ type: 'paid', data: { key, by } }, { idempotencyKey: key }))
     if (!event) throw new Error(`${key} was rejected`)
-    // SQLite can return an event that it has yet to store.
-    while (event.id > bus.lastEventId) await nextTurn()
     if (!diesWhen) report({ key, event })
   }
   for (let at = 0; at < keys.length; at += burst) {
