@@ -95,10 +95,7 @@ it.each([
     return (id % 2 === 1) !== isRepeat
   }
   const subscription = bus.subscribe({ filter, maxQueued, onEvicted: 'resume', warnings: false })
-  for (const _ of range(1, 20)) {
-    bus.publish({ type: 'large', data: LARGE_TEXT })
-    await Promise.resolve()
-  }
+  for (const _ of range(1, 20)) await bus.publish({ type: 'large', data: LARGE_TEXT })
   flood(open())
   expect(subscription.queued).toBe(0)
   expect(await framesOf(subscription)).toEqual(range(1, 20).filter((id) => id % 2 === 1))

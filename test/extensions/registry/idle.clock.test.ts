@@ -45,13 +45,13 @@ describe('a held bus whose room takes time to reopen', () => {
     return { create, rooms, held, stored, onDiagnostic }
   }
 
-  test('lets no write overtake those that wait, and is synchronous again afterwards', async () => {
+  test('lets no write overtake those that wait, and returns each event', async () => {
     const { rooms, held, stored } = await idleJob()
-    expect(held.publish({ type: 'first' })).toBeUndefined()
+    const first = held.publish({ type: 'first' })
     void rooms.get('job').then(() => held.publish({ type: 'third' }))
     held.publish({ type: 'second' })
     expect((await stored()).map(({ type }) => type)).toEqual(['first', 'second', 'third'])
-    expect(held.publish({ type: 'fourth' })).toMatchObject({ id: 4 })
+    expect([await first, await held.publish({ type: 'fourth' })]).toMatchObject([{ id: 1 }, { id: 4 }])
   })
 
   test('stores the data and the key as they were at the call', async () => {
@@ -88,7 +88,7 @@ describe('a held bus whose room takes time to reopen', () => {
     held.publish({ type: 'lost' })
     expect(await stored()).toEqual([])
     expect(onDiagnostic.mock.calls).toMatchObject([[{ reason: 'not_stored' }, 'job']])
-    expect(held.publish({ type: 'result' })).toMatchObject({ id: 1 })
+    expect(await held.publish({ type: 'result' })).toMatchObject({ id: 1 })
   })
 
   test('warns once of forwarded writes, and still warns of a dropped one', async () => {
@@ -212,7 +212,7 @@ describe('the idle time', () => {
   })
 })
 
-test('a held bus that has reported something still forwards its writes after the idle time', () => {
+test('a held bus that has reported something still forwards its writes after the idle time', async () => {
   fakeTimers()
   const printed = vi.spyOn(console, 'error').mockImplementation(() => {})
   onTestFinished(() => printed.mockRestore())
@@ -224,5 +224,5 @@ test('a held bus that has reported something still forwards its writes after the
   held.publish({ type: '' })
   vi.advanceTimersByTime(1000)
   expect([onDiagnostic.mock.calls.length, held.closed]).toEqual([1, true])
-  expect(held.publish({ type: 'late' })).toMatchObject({ id: 1 })
+  expect(await held.publish({ type: 'late' })).toMatchObject({ id: 1 })
 })

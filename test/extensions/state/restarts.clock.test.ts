@@ -2,7 +2,7 @@
 
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { createProjection, type Snapshot } from '../../../src/extensions/state/index.ts'
-import { EventBus } from '../../../src/index.ts'
+import { type BusLike, EventBus } from '../../../src/index.ts'
 import { publish } from '../../support/bus/bus.ts'
 import { TestFile } from '../../support/sqlite/bus.ts'
 
@@ -10,7 +10,7 @@ beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] 
 afterEach(() => void vi.useRealTimers())
 
 /** Counts events, and saves no epoch. */
-function countVotes(bus: EventBus, table: { row?: Snapshot<number>; saves?: number }) {
+function countVotes(bus: BusLike, table: { row?: Snapshot<number>; saves?: number }) {
   const votes = createProjection(bus, {
     initial: 0,
     reduce: (count) => count + 1,
@@ -63,7 +63,7 @@ describe.each([
     const table = {}
     await countVotes(bus, table).ready
     for (const count of [3, 1]) {
-      publish(bus, count)
+      for (let n = 0; n < count; n++) await bus.publish({ type: 'vote' })
       await vi.advanceTimersByTimeAsync(0)
       process.emit('beforeExit', 0)
       await vi.advanceTimersByTimeAsync(0)

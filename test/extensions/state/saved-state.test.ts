@@ -1,13 +1,13 @@
 import { rmSync } from 'node:fs'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { createProjection } from '../../../src/extensions/state/index.ts'
-import { type BusEvent, EventBus } from '../../../src/index.ts'
+import { type BusEvent, type BusLike, EventBus } from '../../../src/index.ts'
 import { nested } from '../../support/bus/nested.ts'
 import { TestFile } from '../../support/sqlite/bus.ts'
 import { changed, TestDatabase } from '../../support/sqlite/database.ts'
 
 /** The state that a projection reaches from a saved one, or the code of its error. */
-async function restored(bus: EventBus, data: string, epoch: string): Promise<string> {
+async function restored(bus: BusLike, data: string, epoch: string): Promise<string> {
   const projection = createProjection(bus, {
     initial: '',
     reduce: (text, event: BusEvent) => text + event.data,
@@ -22,10 +22,10 @@ async function restored(bus: EventBus, data: string, epoch: string): Promise<str
 }
 
 /** Opens the file, publishes each letter, closes it, and returns the epoch. */
-function write(file: TestFile, letters: string): string {
+async function write(file: TestFile, letters: string): Promise<string> {
   const bus = file.open()
-  for (const data of letters) bus.publish({ type: 'letter', data })
-  file.close()
+  for (const data of letters) await bus.publish({ type: 'letter', data })
+  await file.close()
   return bus.epoch
 }
 
@@ -35,16 +35,16 @@ describe('a saved state', () => {
     [3, 'snapshot_too_old'],
   ])('of another log is never continued (ringSize %i)', async (ringSize, expected) => {
     const file = TestFile.forTest()
-    write(file, 'abcde')
+    await write(file, 'abcde')
     expect(await restored(file.open({ ringSize }), 'OLD', 'another')).toBe(expected)
   })
 
   it('of an earlier epoch is continued if the log has kept its events, and rebuilt if not', async () => {
     const file = TestFile.forTest()
-    const epoch = write(file, 'abc')
+    const epoch = await write(file, 'abc')
     for (const letters of ['de', 'fg']) {
       rmSync(`${file.path}-last`)
-      expect(write(file, letters)).not.toBe(epoch)
+      expect(await write(file, letters)).not.toBe(epoch)
     }
     expect(await restored(file.open(), 'ABC', epoch)).toBe('ABCdefg')
     expect(await restored(file.open(), 'ABCX', epoch)).toBe('abcdefg')
@@ -71,8 +71,8 @@ describe.each([{ storeAs: 'state' }, { load: () => null, save() {} }])(
       const { ready } = createProjection(bus, { initial: new Set(), reduce: () => new Set(), ...storage })
       expect(reports).toMatchObject([report])
       await ready
-      bus.publish({ type: 'tick' })
-      bus.close()
+      await bus.publish({ type: 'tick' })
+      await bus.close()
       expect(reports).toHaveLength(1)
     })
 
@@ -81,26 +81,27 @@ describe.each([{ storeAs: 'state' }, { load: () => null, save() {} }])(
       async (value) => {
         const { bus, reports } = TestFile.forTest().observed()
         await createProjection<object>(bus, { initial: {}, reduce: () => ({ value }), ...storage }).ready
-        bus.publish({ type: 'tick' })
-        bus.close()
+        await bus.publish({ type: 'tick' })
+        await bus.close()
         expect(reports[0]).toMatchObject(report)
       },
     )
   },
 )
 
-it('a projection fails if the stored events cannot be read, and never serves the state without them', async () => {
+it('a projection fails if the file turns out to be damaged, and never serves the state without them', async () => {
   const file = TestFile.forTest()
   const writer = file.open()
-  // More than a bus keeps in memory when it opens.
-  for (let n = 0; n < 30; n++) writer.publish({ type: 'line', data: 'x'.repeat(100_000) })
-  file.close()
+  // More than one read returns.
+  for (let n = 0; n < 30; n++) await writer.publish({ type: 'line', data: 'x'.repeat(100_000) })
+  await file.close()
   let isBroken = false
   const disk = new TestDatabase(file.path)
   onTestFinished(() => disk.close())
   const database = changed(disk.database, (statement) => ({
     all(...values) {
-      if (isBroken) throw new Error('disk I/O error')
+      if (isBroken)
+        throw Object.assign(new Error('database disk image is malformed'), { code: 'SQLITE_CORRUPT' })
       return statement.all(...values)
     },
   }))
@@ -110,6 +111,6 @@ it('a projection fails if the stored events cannot be read, and never serves the
     return count + 1
   }
   const projection = createProjection(bus, { initial: 0, reduce, storeAs: 'count' })
-  await expect(projection.ready).rejects.toMatchObject({ code: 'file_unavailable' })
-  bus.close()
+  await expect(projection.ready).rejects.toMatchObject({ code: 'file_damaged' })
+  await bus.close()
 })
