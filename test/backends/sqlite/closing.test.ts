@@ -98,3 +98,14 @@ if (SQLITE_LIBRARY === 'node:sqlite') {
     expect(existsSync(`${path}-wal`)).toBe(false)
   })
 }
+
+test('a file takes events again on a new connection, although the app still has a statement of the closed one', async () => {
+  const file = TestFile.forTest()
+  const statements = []
+  for (const id of [1, 2]) {
+    const database = file.connect()
+    statements.push(database.prepare('SELECT 1 FROM sqlite_schema'))
+    expect(await note(file.open({ database }), id)).toMatchObject({ id })
+    await file.close()
+  }
+})
