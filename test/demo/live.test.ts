@@ -265,7 +265,7 @@ describeInBrowser('the live page', () => {
 
   it('stays readable with its history in memory, where a burst arrives at once and causes a warning', async () => {
     // A folder cannot be opened as a database.
-    await pages.start({ history: tmpdir(), ...QUICK_RETRY })
+    await pages.start({ input: 'pipe', history: tmpdir(), ...QUICK_RETRY })
     const page = await pages.open()
     await page.native.waitForState('live')
     await page.press('burst')

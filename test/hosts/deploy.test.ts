@@ -120,7 +120,7 @@ describeHost('a deploy', () => {
 
         for (const signal of ['SIGTERM', 'SIGINT'] as const) {
           const old = current
-          if (backend !== 'sqlite') current = await start()
+          current = await start()
           for (const client of clients) client.disconnects = 0
           let waiting = 0
           const slow = range(1, 10).map((n) =>
@@ -134,7 +134,6 @@ describeHost('a deploy', () => {
           expect(await Promise.all(slow)).not.toContain(false)
           expect([await old.exited, old.output()]).toEqual([0, ''])
 
-          if (backend === 'sqlite') current = await start()
           await post(current.url, `${signal} done`)
           await untilAll('every client to resume', ({ texts }) => texts.at(-1) === `${signal} done`)
         }

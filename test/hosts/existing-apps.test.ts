@@ -38,7 +38,7 @@ describeHost('an existing app', () => {
     await writeFile(
       entry,
       `import { createSqliteBus } from 'resumable-bus/sqlite'
-      console.log(createSqliteBus({ file: 'events.db', key: 'room' }).publish({ type: 'said' }).id)`,
+      createSqliteBus({ file: 'events.db', key: 'room' }).publish({ type: 'said' }).then(({ id }) => console.log(id))`,
     )
     const stats = await promisify<webpack.Configuration, webpack.Stats | undefined>(webpack)({
       mode: 'development',

@@ -36,7 +36,7 @@ describeHost('recover.ts', () => {
   const project = usePackedProject()
   beforeAll(() => link(project(), 'pg', 'redis'))
 
-  function testOn(busModule: () => Promise<string>, isShared: boolean) {
+  function testOn(busModule: () => Promise<string>) {
     async function deploy() {
       const folder = await mkdtemp(join(project().directory, 'app-'))
       for (const [name, text] of Object.entries({ ...FILES, 'bus.ts': await busModule() }))
@@ -51,11 +51,10 @@ describeHost('recover.ts', () => {
       expect([await run('recover.ts'), await run('read.ts')]).toEqual(['The state is healthy.', '777'])
       await run('publish.ts', '3000')
       expect(await run('read.ts')).toBe('snapshot_too_old')
-      const failing = isShared && (await serve(folder, ['server.ts']))
+      const failing = await serve(folder, ['server.ts'])
 
       expect(await run('recover.ts')).toBe('Skipped events 778 to 3677.')
       expect([await run('recover.ts'), await run('read.ts')]).toEqual(['The state is healthy.', '877'])
-      if (!failing) return
       await expect.poll(async () => (await fetch(failing.url)).text()).toBe('877')
       expect(failing.output()).toContain('snapshot_too_old')
     })
@@ -75,7 +74,6 @@ describeHost('recover.ts', () => {
       async () => `
         import { createSqliteBus } from 'resumable-bus/sqlite'
         export const bus = createSqliteBus({ file: 'events.db', ${OPTIONS} })`,
-      false,
     ))
 
   describeOnPostgres('on PostgreSQL', () =>
@@ -85,7 +83,6 @@ describeHost('recover.ts', () => {
         import { createPostgresBus } from 'resumable-bus/postgres'
         const pool = new pg.Pool({ connectionString: '${(await PostgresServer.start()).url}' })
         export const bus = await createPostgresBus({ pool, ${OPTIONS} })`,
-      true,
     ),
   )
 
@@ -96,7 +93,6 @@ describeHost('recover.ts', () => {
         import { createRedisBus } from 'resumable-bus/redis'
         const client = createClient({ url: '${(await RedisServer.start()).url}' })
         export const bus = await createRedisBus({ client, ${OPTIONS} })`,
-      true,
     ),
   )
 })

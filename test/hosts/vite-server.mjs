@@ -17,7 +17,9 @@ const users = new Map(
   }),
 )
 
-createServer((req, res) => {
+for (const { snapshot } of users.values()) await snapshot.ready
+
+createServer(async (req, res) => {
   const { authorization, cookie } = req.headers
   const token = (authorization ?? cookie)?.split(/[ =]/)[1]
   const session = sessions.get(token)
@@ -27,7 +29,7 @@ createServer((req, res) => {
   const options = { heartbeatMs, user, signal: session.signal }
   const [, action, title] = req.url.split('/')
   if (action === 'start') {
-    bus.publish({ type: 'started', data: { id: title, title } })
+    await bus.publish({ type: 'started', data: { id: title, title } })
     res.end(String(bus.lastEventId))
   } else if (action === 'expire') {
     session.abort()

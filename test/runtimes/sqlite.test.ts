@@ -18,6 +18,9 @@ describe.skipIf(SKIPPED !== undefined)('a bus in a file', () => {
         'states',
         'trim',
         'age',
+        'publish-in',
+        'closing',
+        'locks',
       ].map((name) => `test/backends/sqlite/${name}.`),
     ]
     const passed = await runUnitTests(runtime('bun'), files)
