@@ -29,7 +29,10 @@ describe.each([
     file.change(`UPDATE resumable_bus_events SET json = replace(json, '"type":"bad","data":0', '${stored}')`)
 
     const { bus, reports } = file.observed({ maxRingBytes: 100_000 })
-    const text = await sseResponse(bus, new Request('http://localhost/'), { from: 'earliest' }).text()
+    const text = await sseResponse(
+      bus,
+      new Request('http://localhost/', { headers: { 'last-event-id': '0' } }),
+    ).text()
     const frames = Array.from(text.matchAll(/^data: (.+)/gm), ([, json]) => JSON.parse(json as string))
     const gap = {
       reason,
@@ -44,6 +47,11 @@ describe.each([
     for (const storage of [{ storeAs: 'count' }, { load: () => null }]) {
       reports.length = 0
       const projection = createProjection(bus, { initial: 0, reduce: (count) => count + 1, ...storage })
+      // The log does not tell an entry that is no event from a deleted one.
+      if (reason === 'ring_evicted') {
+        await expect(projection.ready).rejects.toMatchObject({ code: 'snapshot_too_old' })
+        continue
+      }
       await projection.ready
       expect([projection.value, projection.lastEventId]).toEqual([2, 3])
       expect(reports).toMatchObject([{ error: { code: 'event_skipped' } }])

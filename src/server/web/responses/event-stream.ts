@@ -234,7 +234,7 @@ export class EventStream<Pump extends Outlet> implements Source, PollProgress, F
   }
 
   get #hasOutage(): boolean {
-    return hubOf(this.#bus, this.feed.subscription).store?.backend?.outage?.isProlonged === true
+    return hubOf(this.#bus, this.feed.subscription).store?.backend?.outage.isProlonged === true
   }
 
   /** A format is user code that reads the event's data, so it runs as promptly under load as otherwise. */

@@ -60,7 +60,7 @@ export class OpenStreams {
     this.#forgetBus = hub.onClose((hadEnded) => {
       for (const stream of this.#streams) stream.onBusClose(hadEnded)
     })
-    this.#forgetOutages = hub.store?.backend?.outage?.onProlonged(() => {
+    this.#forgetOutages = hub.store?.backend?.outage.onProlonged(() => {
       for (const stream of this.#streams) stream.onOutage()
     })
   }
