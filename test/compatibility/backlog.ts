@@ -1,7 +1,7 @@
 /** Backlogs beyond the ring, and what a stored handler makes of them. */
 
 import { expect } from 'vitest'
-import { type Gap, handleEvents, waitForHandlers } from '../../src/extensions/router/index.ts'
+import * as router from '../../src/extensions/router/index.ts'
 import type { BusLike } from '../../src/index.ts'
 import { until } from '../support/until.ts'
 
@@ -14,9 +14,13 @@ export async function importEvents(bus: BusLike, count: number): Promise<void> {
 }
 
 /** Runs the handler `mails` to the end of the log. The default `lastEventId` makes it skip everything if its state is gone. */
-export async function catchUp(bus: BusLike, lastEventId = bus.lastEventId) {
+export async function catchUp(
+  bus: BusLike,
+  lastEventId = bus.lastEventId,
+  { handleEvents, waitForHandlers } = router,
+) {
   const ids: number[] = []
-  const gaps: Gap[] = []
+  const gaps: router.Gap[] = []
   const errors: unknown[] = []
   const handler = handleEvents(
     bus,

@@ -191,16 +191,17 @@ describe('a bus of another copy', () => {
     })
   })
 
-  test('a projection on SQLite has an event as soon as it is published', async () => {
+  test('a projection on SQLite has an event once its publish resolves', async () => {
     const bus = inFile(TestFile.forTest())
     const count = await project(bus)
-    void publish(bus, 3)
+    await publish(bus, 3)
     expect(count.value).toBe(3)
   })
 
-  test('storeAs on SQLite stores a loaded state at once', async () => {
+  test('storeAs on SQLite stores a loaded state without an event', async () => {
     const file = TestFile.forTest()
     await project(inFile(file), { ...stored, load: () => ({ data: 100, lastEventId: 0 }) })
+    await passWithTurns(2000)
     expect((await project(inFile(file.killed()), stored)).value).toBe(100)
   })
 
@@ -388,20 +389,21 @@ describe('a SQLite file that both copies open', () => {
     const file = TestFile.forTest()
     const writer = file.open()
     for (let n = 0; n < 30; n++) writer.publish({ type: 'line', data: 'x'.repeat(70_000) })
-    file.close()
+    await file.close()
     const buses = [open(owner, file), open(user, file)]
-    for (const bus of buses) bus.publish({ type: 'line' })
+    for (const bus of buses) await bus.publish({ type: 'line' })
     for (const bus of buses)
       expect((await replayOf(bus, bus.epoch)).map(({ id }) => id)).toEqual(range(1, 32))
   })
 
-  test('shares idempotency keys and trims', () => {
+  test('shares idempotency keys and trims', async () => {
     const file = TestFile.forTest()
     const [a, b] = [open(owner, file, { maxAgeMs: 60_000 }), open(user, file, { maxAgeMs: 60_000 })]
-    expect([pay(a, 'a'), pay(b, 'a'), pay(b, 'b'), pay(a, 'b')].map((event) => event?.id)).toEqual([
-      1, 1, 2, 2,
-    ])
-    b.trim(1)
+    expect(
+      [await pay(a, 'a'), await pay(b, 'a'), await pay(b, 'b'), await pay(a, 'b')].map((event) => event?.id),
+    ).toEqual([1, 1, 2, 2])
+    await b.trim(1)
+    await a.catchUp()
     expect(a.earliestAvailableId).toBe(2)
   })
 })

@@ -15,7 +15,7 @@ async function newFixture() {
 }
 
 test('the release that was pinned last has its archive', () => {
-  const times = fixturesOf('sqlite').map(({ folder, stored }) => ({
+  const times = fixturesOf('redis').map(({ folder, stored }) => ({
     folder,
     at: stored.history?.writtenAt ?? 0,
   }))

@@ -18,8 +18,12 @@ const OTHER_FILES = ['written.json', ARCHIVE, 'held.sqlite', 'held.sqlite-last']
 type Backend = keyof typeof DATA_FILES
 const BACKENDS = Object.keys(DATA_FILES) as Backend[]
 
-/** The first format of PostgreSQL is of a later commit than the others. Every other folder has all backends. */
-const FIRST_FORMATS: Record<string, Backend[]> = { v1: ['sqlite', 'redis'], 'postgres-v1': ['postgres'] }
+/** Folders that pin a format of some backends. Every other folder pins a release, and has all backends. */
+const FORMATS: Record<string, Backend[]> = {
+  v1: ['sqlite', 'redis'],
+  'postgres-v1': ['postgres'],
+  'sqlite-shared-v1': ['sqlite'],
+}
 
 const BASIC_SECTIONS = ['open', 'ended', 'unowned', 'owned'] as const
 /** In the order in which releases added them. */
@@ -31,7 +35,7 @@ export type Stored = Pick<typeof sample.sqlite, (typeof BASIC_SECTIONS)[number]>
 
 export function readFixture(root: string, folder: string) {
   const check = (isValid: boolean, fault: string) => assert(isValid, `fixtures/${folder} ${fault}`)
-  const backends = FIRST_FORMATS[folder] ?? BACKENDS
+  const backends = FORMATS[folder] ?? BACKENDS
   const dataFiles = backends.flatMap((backend) => DATA_FILES[backend])
   const files = readdirSync(join(root, folder)).filter((file) => !file.startsWith('.'))
   for (const file of ['written.json', ...dataFiles]) check(files.includes(file), `lacks ${file}`)
