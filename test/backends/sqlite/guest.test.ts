@@ -6,7 +6,7 @@ import { createProjection } from '../../../src/extensions/state/index.ts'
 import { complete, DONE } from '../../support/bus/frames.ts'
 import { scalar, withCode } from '../../support/sqlite/app.ts'
 import { publishNotes, TestFile } from '../../support/sqlite/bus.ts'
-import { changed } from '../../support/sqlite/database.ts'
+import { CAN_SHARE, changed } from '../../support/sqlite/database.ts'
 import { nextFrames } from '../../support/sqlite/frames.ts'
 import { BINDING_WRAPPERS } from '../../support/wrappers.ts'
 
@@ -115,7 +115,8 @@ describe.each([
       bus.close()
     }
     await bus.close()
-    expect([scalar(connect(file), COUNT), file.open({ database }).lastEventId]).toEqual([left, 1])
+    expect(scalar(connect(file), COUNT)).toBe(left)
+    expect(file.open({ database, readOnly: true }).lastEventId).toBe(1)
   })
 
   test('the first bus opens or is refused, and the loop is unharmed', async () => {
@@ -142,7 +143,8 @@ test('closing the last bus in a transaction frees the file after it', async () =
   bus.close()
   database.exec('COMMIT')
   await bus.close()
-  expect([scalar(connect(file), COUNT), scalar(database, 'PRAGMA journal_mode')]).toEqual([0, 'wal'])
+  expect(scalar(connect(file), COUNT)).toBe(0)
+  expect(scalar(database, 'PRAGMA journal_mode')).toBe(CAN_SHARE ? 'wal' : 'delete')
 })
 
 describe.each(['COMMIT', 'ROLLBACK'])('in a transaction that ends with %s', (end) => {
