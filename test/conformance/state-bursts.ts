@@ -74,6 +74,21 @@ export function describeStateBursts(name: string, start: Start, { deletionStep =
       },
     )
 
+    it('passes the publishes that were pending at `close` to `save`, too', async () => {
+      const { bus } = await (await start())(SMALL)
+      let saved = 0
+      await createProjection(bus, {
+        initial: 0,
+        reduce: (count) => count + 1,
+        load: () => null,
+        save: ({ data }) => {
+          saved = data
+        },
+      }).ready
+      await Promise.all([publishTogether(bus, 1500), bus.close()])
+      expect(saved).toBe(1500)
+    })
+
     it('does not make `close` wait for `load`', async () => {
       const { bus } = await (await start())({ ...SMALL, timeoutMs: 0 })
       const { ready } = idsOn(bus, () => new Promise(() => {}))

@@ -70,10 +70,14 @@ export class Membership implements Member {
     if (!readOnly) file.beginWriting(durability === 'machine')
     const notes = file.crashDetection.lastEvent?.read()
     const read = () => {
-      const isRestored = !readOnly && file.crashDetection.isRestored(notes)
-      const log = isRestored ? undefined : stored.find()
-      if (log) return { ...opened(log), isStored: readOnly || stored.settings.areStored(log) }
-      const epoch = readOnly || isRestored ? missingEpoch : file.tables.nextEpoch(this.logKey)
+      const log = stored.find()
+      // A write finds out whether a backup was restored, or the user's transaction only has an older snapshot.
+      if (log)
+        return {
+          ...opened(log),
+          isStored: readOnly || (stored.settings.areStored(log) && !file.crashDetection.mayBeRestored(notes)),
+        }
+      const epoch = readOnly ? missingEpoch : file.tables.nextEpoch(this.logKey)
       return { bounds: emptyBounds(epoch), entries: [], epoch, isStored: false }
     }
     const found = this.#transactions.blocking(BLOCKING_MS, () => this.#transactions.readNow(read))
@@ -104,6 +108,8 @@ export class Membership implements Member {
       : [...names].filter((name) => !name.startsWith(HANDLER_PREFIX))
     this.#hasHandler = names.size > this.projections.length
     this.#updateKeepAlive()
+    if (this.projections.length > 0 && this.#needsWrite((log) => this.log.isUnsaved(log, this.projections)))
+      this.maintain()
   }
 
   stopWriting(): void {
@@ -114,7 +120,8 @@ export class Membership implements Member {
     this.#cancelRetry?.()
     file.members.onWriterClose()
     file.userTransaction.check()
-    if (this.#hasOpened && this.#needsLastWrite()) {
+    // The `ttlMs` of the last bus to close applies.
+    if (this.#hasOpened && (this.#options.ttlMs > 0 || this.#needsWrite(({ ttlMs }) => ttlMs > 0))) {
       const storeTtl = (): void => {
         const log = this.log.current()
         if (log) this.log.settings.storeTtl(log)
@@ -140,13 +147,15 @@ export class Membership implements Member {
     file.leave(this)
   }
 
-  /** The `ttlMs` of the last bus to close applies. */
-  #needsLastWrite(): boolean {
+  /** Spares most writes, which need the lock. True while the bus has yet to store its options, and false if the file cannot be read. */
+  #needsWrite(test: (log: Log) => boolean): boolean {
     try {
       return (
-        this.#options.ttlMs > 0 ||
         this.log.isOpening ||
-        Boolean(this.#transactions.readNow(() => this.log.find()?.ttlMs))
+        this.#transactions.readNow(() => {
+          const log = this.log.find()
+          return log !== undefined && test(log)
+        })
       )
     } catch {
       return false
@@ -166,11 +175,13 @@ export class Membership implements Member {
   /** The writes that no caller waits for. */
   maintain(): void {
     const stored = this.log
+    const { projections } = this
     if (!this.isWriter) return
     const maintain = (): void => {
-      const log = this.isWriter ? stored.current() : undefined
+      const log = stored.current()
       if (!log) return
-      stored.settings.renewTtl(log)
+      stored.reserve(log, projections)
+      if (this.isWriter) stored.settings.renewTtl(log)
       stored.expire(log)
     }
     this.#transactions.write(maintain).catch((error) => {

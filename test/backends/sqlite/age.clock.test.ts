@@ -270,3 +270,13 @@ test('a damaged log does not keep the events of others', async () => {
   await visit(file)
   expect(file.notes()).toEqual([])
 })
+
+test('events are held for a projection that was still loading when its process was killed', async () => {
+  const file = TestFile.forTest()
+  const bus = file.open({ maxAgeMs })
+  createProjection(bus, { ...counting, load: () => new Promise<never>(() => {}) })
+  await publishNotes(bus, 1)
+  const killed = file.killed()
+  await pass(maxAgeMs + SWEEP_MS)
+  expect(await countOn(killed.open({ maxAgeMs }))).toBe(1)
+})

@@ -7,6 +7,7 @@ import { createProjection } from '../../../src/extensions/state/index.ts'
 import { range } from '../../support/bus/frames.ts'
 import { publishNotes, TestFile } from '../../support/sqlite/bus.ts'
 import { SQLITE_LIBRARY, TestDatabase } from '../../support/sqlite/database.ts'
+import { nextFrames } from '../../support/sqlite/frames.ts'
 import { hops } from '../../support/until.ts'
 
 const note = (bus: SqliteBus, n: number, idempotencyKey?: string) =>
@@ -108,4 +109,25 @@ test('a file takes events again on a new connection, although the app still has 
     expect(await note(file.open({ database }), id)).toMatchObject({ id })
     await file.close()
   }
+})
+
+test('a projection with save gets them, and saves them', async () => {
+  const bus = TestFile.forTest().open({ ringSize: 1 })
+  const saved: number[] = []
+  await createProjection(bus, {
+    initial: 0,
+    reduce: (count) => count + 1,
+    load: () => null,
+    save: ({ data }) => saved.push(data),
+  }).ready
+  await Promise.all([publishNotes(bus, 1, 3), bus.close()])
+  expect(saved).toEqual([3])
+})
+
+test('another bus with maxAgeMs gets them, although the ring has dropped them', async () => {
+  const file = TestFile.forTest()
+  const [bus, other] = [file.open({ ringSize: 1 }), file.open({ ringSize: 1, maxAgeMs: 3_600_000 })]
+  const reader = other.subscribe({ maxQueued: Infinity })
+  await Promise.all([publishNotes(bus, 1, 1100), bus.close()])
+  expect(await nextFrames(reader, 1100)).toEqual(range(1, 1100))
 })

@@ -1,16 +1,20 @@
 /** Only what waits for other processes keeps this one alive. */
 
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { createSqliteBus, type SqliteBus } from '../../../src/backends/sqlite/index.ts'
 import { createProjection } from '../../../src/extensions/state/index.ts'
 import { record } from '../../conformance/stored-site.ts'
 import { publishNotes, TestFile } from '../../support/sqlite/bus.ts'
 import { CAN_SHARE, TestDatabase } from '../../support/sqlite/database.ts'
 
+/** The test runner has timers too, but it uses the original function. */
+const started = vi.spyOn(globalThis, 'setTimeout')
+
 /** The timers and watchers that keep the process alive, once the requests of this turn are done. */
 async function countActive(): Promise<number> {
   for (let turn = 0; turn < 6; turn++) await new Promise(setImmediate)
-  return process.getActiveResourcesInfo().filter((name) => /Timeout|FSEvent/.test(name)).length
+  const timers = started.mock.results.filter(({ value }) => value.hasRef() && !value._destroyed)
+  return timers.length + process.getActiveResourcesInfo().filter((name) => name.startsWith('FSEvent')).length
 }
 
 async function handleOn(bus: SqliteBus) {

@@ -3,6 +3,7 @@
  * open on the connection, requests are tried again by a timer. Methods throw or reject with `SqliteBusError`.
  */
 
+import { afterTurn } from '../../../util/after-turn.ts'
 import { runSoon } from '../../../util/run-soon.ts'
 import { after, now, sleep } from '../../../util/timer.ts'
 import { errorOf, type SqliteBusError } from '../errors.ts'
@@ -54,6 +55,8 @@ export class Transactions {
   async read<T>(work: () => T): Promise<T> {
     for (const startedAt = now(); ; await sleep(retryDelay(startedAt))) {
       try {
+        // An ORM may be between its `BEGIN` and its first write, which after a read of ours could not wait for the lock.
+        if (this.#file.tables.connection.isBusy) await new Promise<void>(afterTurn)
         return this.readNow(work)
       } catch (error) {
         if (!mayWait(error, startedAt)) throw error
