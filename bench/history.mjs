@@ -158,7 +158,7 @@ function connectMemory() {
 function connectSqlite() {
   const database = new Database(temporaryDatabase())
   database.exec('PRAGMA synchronous = NORMAL')
-  return { open: ({ timeoutMs, ...options }) => createSqliteBus({ database, ...options }) }
+  return { open: (options) => createSqliteBus({ database, ...options }) }
 }
 
 async function connectRedis() {

@@ -79,7 +79,7 @@ async function sample({ prefix, limits, isStored }) {
   for (let id = 1; id <= EVENTS; id++) {
     const filler = randomBytes((TEXT_BYTES - Buffer.byteLength(prefix)) / 2).toString('hex')
     // Parsing gives each event its own flat string, like data from a network.
-    const event = bus.publish({ type: 'chunk', data: JSON.parse(`{"text":"${prefix}${filler}"}`) })
+    const event = await bus.publish({ type: 'chunk', data: JSON.parse(`{"text":"${prefix}${filler}"}`) })
     jsonBytes += Buffer.byteLength(JSON.stringify(event))
     const [received] = await once(client, 'message')
     if (received.id !== id || received.bytes !== TEXT_BYTES)

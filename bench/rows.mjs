@@ -70,11 +70,13 @@ function ordersOf(spreads, onEvent) {
 }
 
 async function publishRows(bus, size) {
+  let published
   for (let n = 1; n <= size; n++) {
     const data = { id: `order-${n}`, customer: `Customer ${n % 997}`, status: 'placed', total: n % 500 }
-    bus.publish({ type: 'order', data })
+    published = bus.publish({ type: 'order', data })
     if (n % ROWS_PER_TURN === 0) await nextTurn()
   }
+  await published
 }
 
 async function cpuMsOf(task) {
@@ -109,9 +111,10 @@ function openStoredProjection(spreads) {
     const bus = createSqliteBus({ file, key: `import-${imports++}` })
     const projection = createProjection(bus, { ...ordersOf(spreads), storeAs: 'orders' })
     return cpuMsOf(async () => {
+      await projection.ready
       await publishRows(bus, size)
       checkCount('rows', Object.keys(projection.value).length, size)
-      bus.close()
+      await bus.close()
     })
   }
 }
