@@ -131,3 +131,18 @@ test('another bus with maxAgeMs gets them, although the ring has dropped them', 
   await Promise.all([publishNotes(bus, 1, 1100), bus.close()])
   expect(await nextFrames(reader, 1100)).toEqual(range(1, 1100))
 })
+
+test("a projection's last save is called before its close() returns", async () => {
+  const bus = TestFile.forTest().open()
+  const saved: number[] = []
+  const projection = createProjection(bus, {
+    initial: 0,
+    reduce: (count) => count + 1,
+    load: () => null,
+    save: ({ data }) => saved.push(data),
+  })
+  await projection.ready
+  await publishNotes(bus, 1, 3)
+  projection.close()
+  expect(saved).toEqual([3])
+})
