@@ -35,7 +35,7 @@ export class KeyIndex {
       entries[this.#oldest++] = undefined
       this.weight -= weightOfKey(entry.key)
       spared?.add(entry.key, entry.id)
-      this.#idByKey.delete(entry.key)
+      if (this.#idByKey.get(entry.key) === entry.id) this.#idByKey.delete(entry.key)
     }
     if (this.#oldest * 2 <= entries.length) return
     entries.splice(0, this.#oldest)
