@@ -84,11 +84,14 @@ export class Transactions {
     const write = (): T | typeof AGAIN =>
       tables.connection.write(isSynced, () => {
         crashDetection.verify()
-        if (this.syncsCommits || crashDetection.isUnsynced) return work()
-        // Another process has closed the file. Raising its flag again must wait for the disk.
-        if (!isSynced) return AGAIN
-        crashDetection.writeState(false)
-        return work()
+        if (!this.syncsCommits && !crashDetection.isUnsynced) {
+          // Another process has closed the file. Raising its flag again must wait for the disk.
+          if (!isSynced) return AGAIN
+          crashDetection.writeState(false)
+        }
+        const result = work()
+        tables.noteChanges()
+        return result
       })
     const result = this.committing(() => (isErasing ? tables.connection.erasing(write) : write()))
     return result === AGAIN ? this.#writeNow(work) : result

@@ -108,7 +108,6 @@ const SHARED_COLUMNS = `
   ALTER TABLE main.resumable_bus_logs ADD COLUMN lost_holds TEXT;
   ALTER TABLE main.resumable_bus_events ADD COLUMN batch TEXT;
   CREATE TABLE main.resumable_bus_generation (generation INTEGER NOT NULL, seed TEXT NOT NULL) STRICT;
-  INSERT INTO main.resumable_bus_generation VALUES (0, hex(randomblob(16)));
   CREATE TRIGGER main.resumable_bus_deleted_log AFTER DELETE ON resumable_bus_logs
     BEGIN UPDATE resumable_bus_generation SET seed = hex(randomblob(16)); END;
   CREATE TABLE main.resumable_bus_keys (
@@ -152,6 +151,7 @@ export function upgrade(tables: Tables, age: number): void {
   if (!hasColumn(tables, 'logs', 'held_id')) connection.exec(HOLD_COLUMNS)
   if (!hasColumn(tables, 'logs', 'first_id')) connection.exec(SHARED_COLUMNS)
   connection.exec(`
+    INSERT INTO main.resumable_bus_generation SELECT 0, hex(randomblob(16)) WHERE NOT EXISTS (SELECT 1 FROM main.resumable_bus_generation);
     DELETE FROM main.resumable_bus_keys;
     UPDATE main.resumable_bus_logs SET first_id = ${FIRST_ID}, live_id = max(live_id, ${LIVE_ID});
     UPDATE main.resumable_bus_logs SET due_at = 0 WHERE max_age_ms > 0;
