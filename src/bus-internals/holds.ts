@@ -1,5 +1,5 @@
 /*
- * A log keeps the events that a stored state lacks, even beyond its ring. The bounds keep an abandoned name from filling the storage. They are
+ * A log keeps the events that a stored state lacks, even beyond its ring. See "Holds" in architecture.md. The bounds are
  * repeated in schema.sql and holds.lua.
  */
 

@@ -6,7 +6,7 @@ import { meddled } from '../support/redis/client.ts'
 import { RedisCluster } from '../support/redis/cluster.ts'
 import { urlOfUser } from '../support/redis/history.ts'
 import { describeOnRedis, RedisServer, sharedRedis } from '../support/redis/server.ts'
-import { until } from '../support/until.ts'
+import { until, untilAsync } from '../support/until.ts'
 import { countOn, holds, IMPORTED, RING_ENTRIES } from './holds.ts'
 import { storedHandlers } from './stored-handlers.ts'
 import { importEvents, lostHolds, type StoredSite, work } from './stored-site.ts'
@@ -100,6 +100,48 @@ describeOnRedis('Redis', () => {
     expect(await fillAndCheck(0.4)).toEqual([IMPORTED])
     expect(await fillAndCheck(0.6)).toEqual([IMPORTED, 'count'])
     expect(await fillAndCheck(0.9)).toEqual([RING_ENTRIES, 'count', 'handler:mails'])
+  })
+
+  it.each(['quiet', 'closed'])('gives up the hold of a %s log when memory gets short', async (state) => {
+    const own = await RedisServer.start()
+    const site = siteOn(own)
+    const client = separateIoRedis(own.url)
+    const { bus } = await node('', { client, key: KEY })
+    await work(bus)
+    await importEvents(bus, IMPORTED, 'x'.repeat(1000))
+    if (state === 'closed') await bus.close()
+    await node('', { client, key: 'other' })
+    await fillTo(own, 0.9)
+    await untilAsync(async () => (await site.countStored()) === RING_ENTRIES, 'the hold to end')
+  })
+
+  it("keeps a hold that fits once an abandoned name's has gone", async () => {
+    const own = await RedisServer.start()
+    const site = siteOn(own)
+    const { names, onDiagnostic } = lostHolds()
+    const bus = await site.open({ onDiagnostic })
+    await work(bus, { storeAs: 'removed' })
+    await importEvents(bus, 2000, 'x'.repeat(5000))
+    await work(bus, { type: 'rare' })
+    await importEvents(bus, IMPORTED)
+    await fillTo(own, 0.8)
+    await bus.catchUp?.()
+    expect([await site.countStored(), names]).toEqual([IMPORTED, ['handler:removed']])
+  })
+
+  it('holds events beyond a small ring only up to a quarter of maxmemory', async () => {
+    const own = await RedisServer.start()
+    const site = siteOn(own)
+    const bus = await site.open({ ringSize: 200 })
+    await work(bus)
+    await importEvents(bus, 4000, 'x'.repeat(1000))
+    const counts = []
+    for (const share of [0.2, 0.3]) {
+      await fillTo(own, share)
+      await bus.catchUp?.()
+      counts.push(await site.countStored())
+    }
+    expect(counts).toEqual([4000, 1200])
   })
 
   it('holds events for a projection that is down while another runs', async () => {

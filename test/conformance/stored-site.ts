@@ -13,7 +13,7 @@ import type { ConformingBus, OpenOptions } from './world.ts'
 
 /** One new log. Its buses are closed after the test. */
 export interface StoredSite {
-  open(options?: OpenOptions): Promise<ConformingBus>
+  open(options?: OpenOptions & { readOnly?: boolean }): Promise<ConformingBus>
   /** How many events the backend stores, including held ones. */
   countStored(): Promise<number>
 }
@@ -47,6 +47,10 @@ export async function work(bus: ConformingBus, options?: HandleEventsOptions): P
   await handler.close()
   if (errors.length > 0) throw errors[0]
   return got
+}
+
+export async function publishTypes(bus: ConformingBus, ...types: string[]): Promise<void> {
+  for (const type of types) await bus.publish({ type })
 }
 
 /** Publishes in groups, as an import would. Every thousandth event has the type `rare`. */

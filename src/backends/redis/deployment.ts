@@ -13,8 +13,9 @@ import type { LogFollower } from '../log/shared-log.ts'
 import { kindOf, type PlainClient, type RedisClient } from './client.ts'
 import { type Address, Dialer, type Source, type Target } from './dialer.ts'
 import { explain, messageOf, needsLogin, RedisRefusal, replyCodeOf } from './errors.ts'
+import { HeldStreams } from './held-streams.ts'
 import { identityOf } from './identity.ts'
-import { runScript, type Script } from './scripts.ts'
+import { runScript, type Script, scripts } from './scripts.ts'
 import { watchSentinels } from './sentinel-watch.ts'
 import { RedisServer } from './server.ts'
 import { nameOf, SlotMap, slotOf } from './slots.ts'
@@ -44,6 +45,7 @@ export interface Member extends Source {
 const deployments = /* @__PURE__ */ new Map<string, Deployment>()
 
 export class Deployment {
+  readonly heldStreams: HeldStreams
   readonly #identity: string
   readonly #hasClusterClient: boolean
   readonly #dialer = new Dialer()
@@ -78,6 +80,7 @@ export class Deployment {
 
   private constructor(client: RedisClient, identity: string) {
     this.#identity = identity
+    this.heldStreams = new HeldStreams(identity, (key, args) => this.run(scripts().stream, [key], args))
     this.#isCluster = this.#hasClusterClient = kindOf(client)?.endsWith('cluster') === true
   }
 
@@ -136,9 +139,9 @@ export class Deployment {
     return this.#routes.get(key)?.server
   }
 
-  /** Sends a command to the server of a watched key. */
+  /** Sends a command to the server of a key. */
   async send(key: string, args: readonly string[]): Promise<unknown> {
-    const server = this.serverOf(key)
+    const server = this.#routes.has(key) ? this.serverOf(key) : this.#serverOfClosed(key)
     if (!server) throw this.#refreshError ?? createError('backend_unavailable', 'no Redis node has this key')
     try {
       return await server.send(args).catch((error) => this.#followRedirect(server, error, args))
@@ -177,6 +180,7 @@ export class Deployment {
 
   #close(): void {
     deployments.delete(this.#identity)
+    this.heldStreams.close()
     this.#cancelPause()
     this.#stopWatchingSentinels?.()
     for (const server of this.#servers.values()) server.close()
@@ -219,6 +223,11 @@ export class Deployment {
     route.slot ??= slotOf(route.stream.key)
     const address = this.#slots.primaryOf(route.slot)
     return address && this.#serverAt(address)
+  }
+
+  /** Opens no connection that nothing would close. */
+  #serverOfClosed(key: string): RedisServer | undefined {
+    return this.#routes.size > 0 ? this.#serverFor({ stream: new WatchedStream(key) }) : undefined
   }
 
   #serverAt(address: Address | undefined): RedisServer {

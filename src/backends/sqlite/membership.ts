@@ -102,11 +102,9 @@ export class Membership implements Member {
     this.#updateKeepAlive()
   }
 
-  setStateNames(names: ReadonlySet<string>): void {
-    this.projections = this.#options.readOnly
-      ? []
-      : [...names].filter((name) => !name.startsWith(HANDLER_PREFIX))
-    this.#hasHandler = names.size > this.projections.length
+  setStateNames(names: readonly string[]): void {
+    this.projections = this.#options.readOnly ? [] : names.filter((name) => !name.startsWith(HANDLER_PREFIX))
+    this.#hasHandler = names.length > this.projections.length
     this.#updateKeepAlive()
     if (this.projections.length > 0 && this.#needsWrite((log) => this.log.isUnsaved(log, this.projections)))
       this.maintain()

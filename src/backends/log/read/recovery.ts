@@ -28,7 +28,7 @@ export type FollowState =
 interface Tail {
   readonly gateway: Gateway
   readonly isBusy: boolean
-  readonly listener: { onFailure(error: unknown): void } | undefined
+  readonly listener: { onFailure(error: unknown): void; onMissedBroadcasts(): void } | undefined
   onChange(): void
   catchUp(): Promise<void>
 }
@@ -71,7 +71,11 @@ export class Recovery implements Swept {
   }
 
   onSweep(): void {
-    if (this.state !== 'following' || !this.#tail.gateway.log.local?.isUnchanged()) this.check()
+    const { log } = this.#tail.gateway
+    if (this.state === 'following' && log.local?.isUnchanged()) return
+    this.check()
+    if (log.isPolling || log.isPaused || !log.watch || !log.broadcast)
+      this.#tail.listener?.onMissedBroadcasts()
   }
 
   /** Joins or leaves the sweep. A tail that waits for a probe needs no other sync. */

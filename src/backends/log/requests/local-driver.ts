@@ -18,7 +18,7 @@ export interface LocalDriver {
   /** Whether nothing was written since the last sync, which makes a safety check needless. */
   isUnchanged(): boolean
   /** The names of the stored states that the bus has open. */
-  setStateNames(names: ReadonlySet<string>): void
+  setStateNames(names: readonly string[]): void
   /**
    * Completes the pending requests synchronously. Returns the first ID of the batch with this dedup key, 0 if that is not stored, or
    * undefined if the log is locked.

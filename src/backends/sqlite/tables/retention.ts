@@ -101,14 +101,15 @@ export class Retention {
 
     const keptId = Math.max(ringId, bytesId)
     const open = this.#openProjections()
-    const holdsFromId = maxEntries >= maxEntriesOf(DEFAULT_RING_SIZE) ? bytesId : Infinity
+    const mayHold = (name: string): boolean =>
+      name.startsWith(HANDLER_PREFIX) || maxEntries >= maxEntriesOf(DEFAULT_RING_SIZE)
     const holds = holdsOf(this.#tables, log)
     // A new projection has no row yet.
     const unsaved = log.firstId === 1 ? open.filter((name) => !holds.some((hold) => hold.name === name)) : []
     const behind = [...unsaved.map((name) => ({ name, nextId: 1 })), ...holds].filter(
-      ({ name, nextId }) => nextId < keptId && (nextId >= holdsFromId || open.includes(name)),
+      ({ name, nextId }) => nextId < keptId && ((nextId >= bytesId && mayHold(name)) || open.includes(name)),
     )
-    const held = behind.find(({ nextId }) => this.#mayHold(log, nextId))
+    const held = behind.find(({ nextId }) => this.#isWithinBounds(log, nextId))
     this.#tables.deleteUpTo(log, (held?.nextId ?? keptId) - 1)
     const names = behind.filter(({ nextId }) => nextId < log.firstId).map(({ name }) => name)
     if (names.length === 0) return false
@@ -156,7 +157,7 @@ export class Retention {
   }
 
   /** Whether the events from this ID on are within the bounds of a hold. */
-  #mayHold(log: Log, id: number): boolean {
+  #isWithinBounds(log: Log, id: number): boolean {
     const tables = this.#tables
     // The rows that were deleted since the last count are left in it until that matters.
     this.#held = this.#count(log, this.#held && this.#held.firstId <= id ? this.#held : undefined, id)
