@@ -228,7 +228,7 @@ describe('expired events that a stored state lacks', () => {
   test('reach no handler', async () => {
     const { bus } = (await killedWith(0, counting)).observed({ maxAgeMs })
     await publishNotes(bus, 4)
-    expect(await work(bus)).toEqual([{ from: 1, to: 3 }, 4])
+    expect(await work(bus, { epoch: bus.epoch })).toEqual([{ from: 1, to: 3 }, 4])
   })
 })
 

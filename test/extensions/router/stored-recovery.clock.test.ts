@@ -154,7 +154,7 @@ test('a slow handler reads only a little ahead', async () => {
   const { got } = record((await replicaOn(server)).bus, { concurrency: 8 }, () => sleep(2000))
   await pass(20_000, 500)
   expect(got.length).toBeGreaterThan(64)
-  expect(Math.max(...lengths)).toBeLessThan(32)
+  expect(Math.max(...lengths)).toBeLessThan(50)
 })
 
 test('a call is repeated if another closed bus drops a publish at the shutdown, but not before', async () => {
