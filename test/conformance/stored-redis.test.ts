@@ -9,7 +9,7 @@ import { describeOnRedis, RedisServer, sharedRedis } from '../support/redis/serv
 import { until, untilAsync } from '../support/until.ts'
 import { countOn, holds, IMPORTED, RING_ENTRIES } from './holds.ts'
 import { storedHandlers } from './stored-handlers.ts'
-import { importEvents, lostHolds, type StoredSite, work } from './stored-site.ts'
+import { importEvents, lostHolds, record, type StoredSite, work } from './stored-site.ts'
 
 const KEY = 'room:1'
 
@@ -127,6 +127,20 @@ describeOnRedis('Redis', () => {
     await fillTo(own, 0.8)
     await bus.catchUp?.()
     expect([await site.countStored(), names]).toEqual([IMPORTED, ['handler:removed']])
+  })
+
+  it('keeps the backlog of a running pattern when the events that a rollback has left must go', async () => {
+    const own = await RedisServer.start()
+    const bus = await siteOn(own).open()
+    for (const type of ['rare', '*']) await work(bus, { type })
+    await importEvents(bus, 2000, 'x'.repeat(5000))
+    await work(bus, { type: 'rare' })
+    await importEvents(bus, IMPORTED)
+    await fillTo(own, 0.8)
+    await bus.catchUp?.()
+    const { got, errors, done } = record(bus, { type: 'rare' })
+    await done()
+    expect([got.length, got[0], errors]).toMatchObject([IMPORTED / 1000, 2001, [{ code: 'event_skipped' }]])
   })
 
   it('holds events beyond a small ring only up to a quarter of maxmemory', async () => {

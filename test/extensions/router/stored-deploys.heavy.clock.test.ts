@@ -16,6 +16,10 @@ const RELEASES = [['a'], ['a', 'b'], ['a', 'b', 'c'], ['b', 'c']]
 /** A call may repeat if it ended this soon before its replica crashed. It covers five round trips on the slowest link. */
 const RECORDED_MS = 4000
 
+const FAILURE = new Error('bounced')
+/** The report of an old replica that has missed its turn. It excuses no loss. */
+const DROPPED = /a later release/
+
 const order = fc.record({
   type: fc.constantFrom(...TYPES),
   failures: fc.constantFrom(0, 0, 0, 0, 1, 2),
@@ -82,7 +86,9 @@ class Model {
   /** The types that a release has added, and that no later new pattern lacks. */
   readonly #owedTypes = new Set<string>()
   #operator!: Replica
-  #isListing = false
+  #lastTypes: string[] | undefined
+  /** A replica that outlasts the restart of an old one still drops the types that it has seen dropped. */
+  readonly #witnesses: { readonly bus: Replica['bus']; readonly dropped: Set<string> }[] = []
 
   constructor(server: MemoryServer, concurrency: number) {
     this.#server = server
@@ -97,6 +103,8 @@ class Model {
 
   async take(step: Step): Promise<void> {
     const { bus } = this.#operator
+    for (const { bus, dropped } of this.#witnesses)
+      if (!bus.closed) for (const type of dropped) this.#owedTypes.delete(type)
     if (step.kind === 'publish') {
       for (const { type, ...data } of step.orders) {
         const isAllowed = [...this.#released].some((types) => types.includes(type))
@@ -141,9 +149,10 @@ class Model {
 
   async #start(index: number, types: string[], oneWayMs: number): Promise<void> {
     const replica = await replicaOn(this.#server, { oneWayMs })
-    // The order in which a new pattern and another start reach the log decides whether that one is replaced.
-    if (this.#isListing || !this.#released.has(types)) await pass(RECORDED_MS)
-    this.#isListing = !this.#released.has(types)
+    // The order in which the starts of two patterns reach the log decides which one replaces the other.
+    // And if two replicas add a third pattern at once, both can take an event that was left for another.
+    if (types !== this.#lastTypes || this.#released.size > 2) await pass(RECORDED_MS)
+    this.#lastTypes = types
     const status = await settled(storedHandler(this.#operator.bus, 'mails').status())
     const passedId = Math.max(0, ...(status?.patterns ?? []).map(({ passedId }) => passedId))
     for (const [id, event] of this.#events) {
@@ -151,7 +160,8 @@ class Model {
       if (!this.#released.has(types) && !types.includes(event.type)) event.isOwed = false
     }
     if (!this.#released.has(types)) this.#owedTypes.clear()
-    const onError = (error: unknown) => error === FAILURE || process.diedAt || this.faults.push(`${error}`)
+    const onError = (error: unknown) =>
+      error === FAILURE || DROPPED.test(`${error}`) || process.diedAt || this.faults.push(`${error}`)
     const options = {
       type: `(${types.join('|')})`,
       storeAs: 'mails',
@@ -163,7 +173,10 @@ class Model {
     const process: Process = { ...replica, close }
     this.#processes[index] = process
     this.#released.add(types)
+    this.#witnesses.push({ bus: replica.bus, dropped: new Set() })
     for (const type of types) this.#owedTypes.add(type)
+    for (const { dropped } of this.#witnesses)
+      for (const type of TYPES) if (!this.#owedTypes.has(type)) dropped.add(type)
   }
 
   async #handle(process: Process, { id, data }: BusEvent): Promise<void> {
@@ -200,8 +213,6 @@ class Model {
   }
 }
 
-const FAILURE = new Error('bounced')
-
 test(
   'no deploy, rollback or command loses an event, reaches into the past, or repeats a finished call',
   { timeout: 3 * PROPERTY_TIMEOUT },
@@ -216,3 +227,21 @@ test(
       runs(150),
     ),
 )
+
+test('a call that finishes during a slow read is recorded before the claim is released', async () => {
+  const order = (type: string, failures = 0, ms = 0) => ({ type, failures, ms })
+  const [a, all, others] = [0, 2, 3].map((at) => RELEASES[at] as string[]) as [string[], string[], string[]]
+  const model = new Model(quickServer(), 3)
+  await model.begin(others)
+  for (const step of [
+    { kind: 'wait', ms: 100 },
+    { kind: 'publish', orders: [order('c', 2), order('c', 0, 300), order('c', 2), order('c', 2, 3000)] },
+    { kind: 'deploy', index: 0, types: a, oneWayMs: 400 },
+    { kind: 'publish', orders: [order('a', 0, 300)] },
+    { kind: 'wait', ms: 5000 },
+    { kind: 'publish', orders: [order('b')] },
+    { kind: 'deploy', index: 1, types: all, oneWayMs: 0 },
+  ])
+    await model.take(step as Step)
+  expect({ lost: await model.end(), faults: model.faults }).toEqual({ lost: [], faults: [] })
+})

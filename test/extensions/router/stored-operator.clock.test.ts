@@ -25,6 +25,7 @@ const mailsOn = ({ bus }: Replica) => storedHandler(bus, 'mails')
 describe('status', () => {
   test.each([
     [Object.assign(new Error('ada@example.com bounces'), { code: 550 }), '550'],
+    [new DOMException('ada@example.com is slow', 'TimeoutError'), 'TimeoutError'],
     [new RangeError('ada@example.com bounces'), 'RangeError'],
     ['ada@example.com bounces', 'Error'],
     [{ code: 'E'.repeat(1000) }, 'E'.repeat(40)],
@@ -87,9 +88,10 @@ describe('a call that ignores its signal', () => {
     const slow = new SlowHandler()
     record(a.bus, { concurrency: 2 }, slow.handle)
     await send(a, 'placed')
+    const other = record(b.bus)
     await settled(mailsOn(b).seek(0))
-    await pass(1000)
-    expect(slow.started).toEqual([1])
+    await pass(2000)
+    expect([slow.started, other.got]).toEqual([[1], []])
     await slow.finish(1)
     await pass(100)
     expect(slow.started).toEqual([1, 1])

@@ -190,7 +190,52 @@ describe('a new pattern', () => {
   })
 })
 
+describe('an old replica in a deploy that drops a type', () => {
+  test('reports the events that were skipped while it did not respond', async () => {
+    const { a, b } = await replicas()
+    const wide = record(b.bus, { type: WIDE })
+    await pass(100)
+    b.cut()
+    await release(a, NARROW, 'refunded')
+    b.heal()
+    await send(a, 'refunded')
+    await pass(1500)
+    expect([wide.got, codesOf(wide.errors)]).toEqual([[2], ['event_skipped']])
+  })
+
+  test('counts as a new release once its pattern has been dropped', async () => {
+    const { a, b } = await afterReleases(WIDE)
+    record(a.bus, { type: NARROW })
+    for (let n = 0; n < 2; n++) {
+      await send(a, 'refunded')
+      await pass(5000)
+      expect(await release(b, WIDE)).toEqual(n === 0 ? [] : [2])
+    }
+  })
+
+  test('does not turn it into a rollback by restarting', async () => {
+    const { a, b } = await afterReleases(WIDE)
+    const narrow = record(a.bus, { type: NARROW })
+    await pass(100)
+    await release(b, WIDE)
+    await send(a, 'refunded', 'placed')
+    await pass(5000)
+    expect([narrow.got, (await settled(storedHandler(a.bus, 'mails').status()))?.position]).toEqual([[2], 2])
+  })
+})
+
 describe('a rollback', () => {
+  test.each(['release', 'seek', 'remove'])('holds the running backlog by itself, until a %s', async (end) => {
+    const { a, server } = await afterReleases(NARROW, WIDE)
+    await release(a, NARROW, 'refunded', 'placed')
+    const holds = () => Array.from(server.stored?.states.values() ?? [], ({ lastEventId }) => lastEventId)
+    expect(holds()).toEqual([0, 1])
+    const mails = storedHandler(a.bus, 'mails')
+    if (end === 'release') await release(a, WIDE)
+    else await settled<unknown>(end === 'seek' ? mails.seek(2) : mails.remove())
+    expect(holds()).toEqual(end === 'remove' ? [] : [2])
+  })
+
   test.each([
     [NARROW, WIDE],
     [WIDE, NARROW, WIDE],

@@ -118,26 +118,25 @@ test('calls that keep failing are retried together', async () => {
   expect(got).toHaveLength(6)
 })
 
-describe('gaps in a row', () => {
-  async function afterTrims(count: number) {
+test.each([
+  { count: 2, step: 10, ms: 6000, last: { from: 11, to: 20 } },
+  { count: 4, step: 10, ms: 0, last: { from: 31, to: 40 } },
+  { count: 3, step: 25, ms: 3000, last: { from: 51, to: 75 } },
+  { count: 3, step: 10, ms: 3000, last: { from: 21, to: 50 } },
+])(
+  'the last of $count gaps of $step events that take $ms ms each is $last',
+  async ({ count, step, ms, last }) => {
     const { a } = await replicas()
     await send(a, ...Array(100).fill('placed'))
-    await settled(a.bus.trim(10))
+    await settled(a.bus.trim(step))
     const gaps: unknown[] = []
-    const onGap = (gap: { to: number }) => gaps.push(gap) < count && a.bus.trim(gap.to + 10, { force: true })
+    const onGap = (gap: { to: number }) =>
+      gaps.push(gap) < count && sleep(ms).then(() => a.bus.trim(gap.to + step, { force: true }))
     const { got } = record(a.bus, { epoch: a.bus.epoch, onGap })
-    await pass(3000, 20)
-    return { last: gaps.at(-1), first: got[0] }
-  }
-
-  test('cover only deleted events at first', async () => {
-    expect(await afterTrims(2)).toEqual({ last: { from: 11, to: 20 }, first: 21 })
-  })
-
-  test('get a head start from the third on', async () => {
-    expect(await afterTrims(3)).toEqual({ last: { from: 21, to: 50 }, first: 51 })
-  })
-})
+    await pass(8000)
+    expect([gaps.at(-1), got[0]]).toEqual([last, last.to + 1])
+  },
+)
 
 test('a slow handler reads only a little ahead', async () => {
   const server = quickServer({ pageSize: 500 })
