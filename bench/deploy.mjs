@@ -137,8 +137,7 @@ async function prepareStates({ backend, rooms, stateBytes, roundTripMs, loaderOf
 const stateOf = (key, bytes) => `<${key}>`.padEnd(bytes, 'x')
 
 function withProjections({ open }) {
-  // On two cores, opening 20,000 rooms in one turn takes about as long as the default timeout.
-  const create = (key) => open(key, { ringSize: 5000, timeoutMs: 60_000 })
+  const create = (key) => open(key, { ringSize: 5000 })
   const rooms = new BusRegistry({ create, maxBuses: Infinity, maxTotalBytes: 64 * 2 ** 20 })
   return async (key) => {
     const board = createProjection(await rooms.get(key), {

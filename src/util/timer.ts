@@ -26,11 +26,18 @@ export function after(ms: number, callback: () => void, awaited?: 'awaited'): ()
     return () => cancel()
   }
   if (isNodeMock(setTimeout)) return afterMocked(ms, callback)
-  const timer = setTimeout(callback, ms) as ReturnType<typeof setTimeout> & { unref?: () => void }
+  const timer = setTimeout(callback, ms) as ReturnType<typeof setTimeout> & {
+    ref?: () => void
+    unref?: () => void
+  }
   if (!awaited) timer.unref?.()
   // A test may have switched between real and fake timers by then.
   const clear = clearTimeout
-  return () => clear(timer)
+  return () => {
+    // For a timer that is not referenced, Node keeps an empty list until the delay has passed, one for each distinct delay.
+    timer.ref?.()
+    clear(timer)
+  }
 }
 
 /** After `mock.timers.reset()`, canceling a timer would corrupt the queue of `node:test`, which the next test uses again. */

@@ -10,7 +10,7 @@ import { after } from '../../util/timer.ts'
 import type { PinnedClient } from '../log/driver-kit/pinned-client.ts'
 import { hasNewIdentity } from '../log/driver-kit/settings-identity.ts'
 import type { LogFollower } from '../log/shared-log.ts'
-import { kindOf, type PlainClient, type RedisClient } from './client.ts'
+import { kindOf, type PlainClient, type RedisClient, supportsCluster } from './client.ts'
 import { type Address, Dialer, type Source, type Target } from './dialer.ts'
 import { explain, messageOf, needsLogin, RedisRefusal, replyCodeOf } from './errors.ts'
 import { HeldStreams } from './held-streams.ts'
@@ -170,6 +170,8 @@ export class Deployment {
     const [member] = this.#members
     if (!member) throw createError('closed', 'every bus on this connection has closed')
     const target = await this.#dialer.target(member, address)
+    if (this.#isCluster && !supportsCluster(target.model))
+      throw new RedisRefusal('backend_unsupported', 'Redis Cluster needs ioredis 6 or later')
     if (this.#members.size > 0 && !this.#hasClusterClient) {
       const onFailover = (model: PlainClient) =>
         void this.#servers.get('')?.followFailover({ ...target, model })

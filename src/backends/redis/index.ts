@@ -1,6 +1,6 @@
 /*
  * The bus of `resumable-bus`, shared by several processes on a Redis Stream. Needs Redis 7 or later or Valkey, as a single server,
- * with Sentinel or as a Cluster, and a client of `redis` or `ioredis` 5 or later.
+ * with Sentinel or as a Cluster, and a client of `redis` or `ioredis`.
  */
 
 import { reportOnce } from '../../bus-internals/hub-of.ts'

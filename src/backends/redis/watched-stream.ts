@@ -1,5 +1,6 @@
 import { after } from '../../util/timer.ts'
 import { mayPause } from '../log/options.ts'
+import type { MovedAt } from '../log/requests/request-line.ts'
 import type { LogBounds, LogEntry, LogFollower } from '../log/shared-log.ts'
 
 /** Bounds the syncs that a busy writer without `maxAgeMs` causes. */
@@ -17,6 +18,8 @@ export class WatchedStream {
   readonly followers = new Map<LogFollower, StreamUse>()
   /** Undefined while it is being subscribed. */
   status: { readonly isAvailable: boolean; readonly error?: unknown } | undefined
+  /** Of its first subscription. */
+  movedAt: MovedAt | undefined
   /** Every follower was told of the events up to here. Undefined unless the stream is known to exist and to take events. */
   hintedId: number | undefined
   /** A read-only bus has opened it, so the user may lack write permission for the key. */

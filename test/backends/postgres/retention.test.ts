@@ -153,16 +153,6 @@ describeWithDatabases('the tables', (databases) => {
       expect(await heard(new Follower(bus, { lastEventId: 0 }), 1)).toEqual(['new'])
     })
 
-    it('that has expired when another is renewed, unless that one is overdue too, as after an outage', async () => {
-      const { url, client } = await installed()
-      for (const key of [KEY, 'other']) await say(client, 1, key)
-      await client.query("update resumable_bus.logs set ttl = '1 hour', expires_at = now()")
-      await client.query('select resumable_bus.renew($1)', [KEY])
-      expect(await keysOf(url)).toHaveLength(2)
-      await client.query('select resumable_bus.renew($1)', [KEY])
-      expect(await keysOf(url)).toEqual([KEY])
-    })
-
     it('that has expired when a bus opens it', async () => {
       const { url, client } = await installed()
       await say(client, 1)

@@ -1,0 +1,53 @@
+/* Earlier versions of the client libraries work, or are refused. */
+
+import { Cluster, Command, Redis } from 'ioredis-5'
+import { createClient } from 'redis'
+import { expect, it, onTestFinished, vi } from 'vitest'
+import { createRedisBus } from '../../../src/backends/redis/index.ts'
+import { Follower, last, publish } from '../../support/log/shared-bus.ts'
+import { KEY, node } from '../../support/redis/bus.ts'
+import { RedisCluster } from '../../support/redis/cluster.ts'
+import { describeOnRedis, RedisServer } from '../../support/redis/server.ts'
+
+const LAZY = { lazyConnect: true }
+
+it('refuses redis before 6.4', async () => {
+  const client = Object.assign(createClient(), { sExpire: undefined })
+  await expect(createRedisBus({ client, key: KEY })).rejects.toMatchObject({
+    code: 'invalid_argument',
+    message: expect.stringContaining('redis 6.4 or later'),
+  })
+})
+
+it('refuses ioredis before 5.3, which has no sharded Pub/Sub', async () => {
+  const checkFlag = vi.spyOn(Command, 'checkFlag').mockReturnValue(false)
+  onTestFinished(() => checkFlag.mockRestore())
+  await expect(createRedisBus({ client: new Redis(LAZY), key: KEY })).rejects.toMatchObject({
+    code: 'invalid_argument',
+  })
+})
+
+describeOnRedis('ioredis 5', () => {
+  it('follows a single server by its announcements, also after a reconnect', async () => {
+    const server = await RedisServer.start()
+    const reader = await node('', { client: new Redis(server.url, LAZY), checkIntervalMs: Infinity })
+    const writer = await node(server.url)
+    const follower = new Follower(reader.bus)
+    await follower.upTo(last(await publish(writer.bus, 1)))
+    await server.call('CLIENT', 'KILL', 'TYPE', 'pubsub')
+    await publish(reader.bus, 1)
+    expect((await follower.upTo(last(await publish(writer.bus, 1)))).events).toHaveLength(3)
+  })
+
+  it('is refused on a Cluster, with either kind of client', async () => {
+    const cluster = await RedisCluster.start()
+    const owner = await cluster.primaryOf(KEY)
+    const { url } = cluster.nodes.find((other) => other !== owner) as RedisServer
+    for (const client of [new Cluster([url], LAZY), new Redis(url, LAZY)]) {
+      await expect(createRedisBus({ client, key: KEY })).rejects.toMatchObject({
+        code: 'backend_unsupported',
+        message: expect.stringContaining('ioredis 6'),
+      })
+    }
+  })
+})
