@@ -87,8 +87,6 @@ class Model {
   readonly #owedTypes = new Set<string>()
   #operator!: Replica
   #lastTypes: string[] | undefined
-  /** A replica that outlasts the restart of an old one still drops the types that it has seen dropped. */
-  readonly #witnesses: { readonly bus: Replica['bus']; readonly dropped: Set<string> }[] = []
 
   constructor(server: MemoryServer, concurrency: number) {
     this.#server = server
@@ -103,8 +101,6 @@ class Model {
 
   async take(step: Step): Promise<void> {
     const { bus } = this.#operator
-    for (const { bus, dropped } of this.#witnesses)
-      if (!bus.closed) for (const type of dropped) this.#owedTypes.delete(type)
     if (step.kind === 'publish') {
       for (const { type, ...data } of step.orders) {
         const isAllowed = [...this.#released].some((types) => types.includes(type))
@@ -173,10 +169,7 @@ class Model {
     const process: Process = { ...replica, close }
     this.#processes[index] = process
     this.#released.add(types)
-    this.#witnesses.push({ bus: replica.bus, dropped: new Set() })
     for (const type of types) this.#owedTypes.add(type)
-    for (const { dropped } of this.#witnesses)
-      for (const type of TYPES) if (!this.#owedTypes.has(type)) dropped.add(type)
   }
 
   async #handle(process: Process, { id, data }: BusEvent): Promise<void> {

@@ -213,14 +213,14 @@ describe('an old replica in a deploy that drops a type', () => {
     }
   })
 
-  test('does not turn it into a rollback by restarting', async () => {
+  test('gets its types again once it has restarted, even if a new replica keeps running', async () => {
     const { a, b } = await afterReleases(WIDE)
-    const narrow = record(a.bus, { type: NARROW })
+    record(a.bus, { type: NARROW })
     await pass(100)
     await release(b, WIDE)
     await send(a, 'refunded', 'placed')
     await pass(5000)
-    expect([narrow.got, (await settled(storedHandler(a.bus, 'mails').status()))?.position]).toEqual([[2], 2])
+    expect(await release(b, WIDE)).toEqual([1])
   })
 })
 

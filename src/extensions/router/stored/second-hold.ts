@@ -17,16 +17,19 @@ export class SecondHold {
     this.#name = `${name} (running)`
   }
 
-  /** Call it before `next` replaces `stored`, so that a crash leaves no state that nothing points to. */
-  async update(stored: Ledger, next: Ledger): Promise<void> {
-    if (!hasLeftEvents(next)) return this.#stored || hasLeftEvents(stored) ? this.release() : undefined
-    const lastEventId = Math.min(highestIdOf(next), positionOf({ ...next, cursors: [] }, ownKeysOf(next)))
-    if (
-      Math.abs(lastEventId - (this.#stored?.lastEventId ?? Infinity)) < PAGE_EVENTS ||
-      !this.#positions.canDelete
+  /** The state is deleted before a write, and created after one. So a crash leaves none that the ledger does not point to. */
+  beforeWrite(stored: Ledger, next: Ledger): Promise<void> | undefined {
+    return (this.#stored || hasLeftEvents(stored)) && !hasLeftEvents(next) ? this.release() : undefined
+  }
+
+  async afterWrite(ledger: Ledger): Promise<void> {
+    if (!hasLeftEvents(ledger) || !this.#positions.canDelete) return
+    const lastEventId = Math.min(
+      highestIdOf(ledger),
+      positionOf({ ...ledger, cursors: [] }, ownKeysOf(ledger)),
     )
-      return
-    const position = { epoch: next.epoch, lastEventId, json: JSON.stringify({ lastEventId }) }
+    if (Math.abs(lastEventId - (this.#stored?.lastEventId ?? Infinity)) < PAGE_EVENTS) return
+    const position = { epoch: ledger.epoch, lastEventId, json: JSON.stringify({ lastEventId }) }
     this.#stored = await this.#positions.swapPosition(this.#name, this.#stored?.json ?? null, position)
   }
 
