@@ -5,12 +5,12 @@
  * client from the start, streams go to the primary of their slot.
  */
 
-import { createError } from '../../util/errors.ts'
+import { createError, hasCode } from '../../util/errors.ts'
 import { after } from '../../util/timer.ts'
 import type { PinnedClient } from '../log/driver-kit/pinned-client.ts'
 import { hasNewIdentity } from '../log/driver-kit/settings-identity.ts'
 import type { LogFollower } from '../log/shared-log.ts'
-import { kindOf, type PlainClient, type RedisClient, supportsCluster } from './client.ts'
+import { isIoRedis5, kindOf, type PlainClient, type RedisClient } from './client.ts'
 import { type Address, Dialer, type Source, type Target } from './dialer.ts'
 import { explain, messageOf, needsLogin, RedisRefusal, replyCodeOf } from './errors.ts'
 import { HeldStreams } from './held-streams.ts'
@@ -170,7 +170,8 @@ export class Deployment {
     const [member] = this.#members
     if (!member) throw createError('closed', 'every bus on this connection has closed')
     const target = await this.#dialer.target(member, address)
-    if (this.#isCluster && !supportsCluster(target.model))
+    // It loses a subscription when its slot moves.
+    if (this.#isCluster && isIoRedis5(target.model))
       throw new RedisRefusal('backend_unsupported', 'Redis Cluster needs ioredis 6 or later')
     if (this.#members.size > 0 && !this.#hasClusterClient) {
       const onFailover = (model: PlainClient) =>
@@ -210,7 +211,8 @@ export class Deployment {
   /** Moves a stream to the server that has it now. */
   #place(route: Route): void {
     const server = this.#serverFor(route)
-    if (!server) {
+    if (hasCode(this.#refreshError, 'backend_unsupported')) route.stream.setUnavailable(this.#refreshError)
+    else if (!server) {
       this.#refreshSlots()
       if (this.#refreshError && !route.server) route.stream.setUnavailable(this.#refreshError)
     } else if (server !== route.server) {

@@ -71,11 +71,13 @@ describeWithDatabases('the rows of idempotency keys', (databases) => {
 
   it('that outlast their evicted events do not count, and are deleted by trim', async () => {
     const { url, bus, expectKeyed } = await start({ ringSize: 10 })
-    await publishTogether(bus, 1010)
-    expect((await storedIds(url))[0]).toBe(4)
-    expect(await pay(bus, 1)).toEqual([1014])
+    await publishTogether(bus, 1007)
+    // A publish trims once in 16 events.
+    await publishTogether(bus, 16)
+    expect((await storedIds(url))[0]).toBe(17)
+    expect(await pay(bus, 1)).toEqual([1027])
     await bus.trim(3)
-    await expectKeyed([1014])
+    await expectKeyed([1027])
   })
 
   it('are deleted at maxAgeMs while no bus is open', async () => {

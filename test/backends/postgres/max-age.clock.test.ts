@@ -138,7 +138,8 @@ describeWithDatabases('maxAgeMs on PostgreSQL', (databases) => {
         url,
         `do $$ begin for n in 1..1100 loop perform resumable_bus.publish('room', 'said'); commit; end loop; end $$`,
       )
-      expect(await countOf(url, 'marks')).toBe(1050)
+      // A publish trims once in 16 events.
+      expect(await countOf(url, 'marks')).toBe(1100 - 3 * 16)
       const { bus } = await node(url, { maxAgeMs: HOUR, ringSize: 10 })
       expect(await countOf(url, 'marks')).toBe(1010)
       await bus.trim(1095)

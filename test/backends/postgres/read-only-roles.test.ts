@@ -29,7 +29,6 @@ const WRITES = {
   append_with_keys: `append_with_keys('k', 'e', 'a.1', 0, 1, '{}', '"a"', 1)`,
   call_group: "call_group('[]')",
   end_log: "end_log('k', 'e')",
-  renew: "renew('k')",
   renew_hold: "renew_hold('k', 'bus', true)",
   check_writable: "check_writable('k')",
   broadcast: "broadcast('{x}')",

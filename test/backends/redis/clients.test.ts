@@ -177,7 +177,7 @@ it.each(['_execute', '_keyPrefix'])(
     const sentinel = createSentinel({ name: 'primary', sentinelRootNodes: [], keyPrefix: 'app:' })
     const client = new Proxy(sentinel, {
       has: (target, name) => name !== member && name in target,
-      get: (target, name) => (name === member ? undefined : Reflect.get(target, name)),
+      get: (target, name) => (name === member || name === '_self' ? undefined : Reflect.get(target, name)),
     })
     await expect(createRedisBus({ client, key: KEY })).rejects.toMatchObject({
       code: 'invalid_argument',

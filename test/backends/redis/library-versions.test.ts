@@ -1,8 +1,8 @@
 /* Earlier versions of the client libraries work, or are refused. */
 
-import { Cluster, Command, Redis } from 'ioredis-5'
+import { Cluster, Redis } from 'ioredis-5'
 import { createClient } from 'redis'
-import { expect, it, onTestFinished, vi } from 'vitest'
+import { expect, it } from 'vitest'
 import { createRedisBus } from '../../../src/backends/redis/index.ts'
 import { Follower, last, publish } from '../../support/log/shared-bus.ts'
 import { KEY, node } from '../../support/redis/bus.ts'
@@ -10,20 +10,14 @@ import { RedisCluster } from '../../support/redis/cluster.ts'
 import { describeOnRedis, RedisServer } from '../../support/redis/server.ts'
 
 const LAZY = { lazyConnect: true }
+/** A client that is refused never connects. */
+const NOWHERE = { path: '/nonexistent/redis.sock' }
 
 it('refuses redis before 6.4', async () => {
-  const client = Object.assign(createClient(), { sExpire: undefined })
+  const client = Object.assign(createClient({ socket: NOWHERE }), { sExpire: undefined })
   await expect(createRedisBus({ client, key: KEY })).rejects.toMatchObject({
     code: 'invalid_argument',
     message: expect.stringContaining('redis 6.4 or later'),
-  })
-})
-
-it('refuses ioredis before 5.3, which has no sharded Pub/Sub', async () => {
-  const checkFlag = vi.spyOn(Command, 'checkFlag').mockReturnValue(false)
-  onTestFinished(() => checkFlag.mockRestore())
-  await expect(createRedisBus({ client: new Redis(LAZY), key: KEY })).rejects.toMatchObject({
-    code: 'invalid_argument',
   })
 })
 
@@ -37,6 +31,22 @@ describeOnRedis('ioredis 5', () => {
     await server.call('CLIENT', 'KILL', 'TYPE', 'pubsub')
     await publish(reader.bus, 1)
     expect((await follower.upTo(last(await publish(writer.bus, 1)))).events).toHaveLength(3)
+  })
+
+  it('is refused before 5.3, which does not know that it has subscribed', async () => {
+    const client = new Redis((await RedisServer.start()).url, LAZY)
+    const duplicate = client.duplicate.bind(client)
+    client.duplicate = (overrides) => {
+      const copy = duplicate(overrides)
+      const call = copy.call.bind(copy)
+      return Object.assign(copy, {
+        call: (name: string, args: string[]) => (name === 'ssubscribe' ? call('ping') : call(name, args)),
+      })
+    }
+    await expect(createRedisBus({ client, key: KEY })).rejects.toMatchObject({
+      code: 'backend_unsupported',
+      message: expect.stringContaining('ioredis 5.3'),
+    })
   })
 
   it('is refused on a Cluster, with either kind of client', async () => {
