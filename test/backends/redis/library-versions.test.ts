@@ -10,11 +10,11 @@ import { RedisCluster } from '../../support/redis/cluster.ts'
 import { describeOnRedis, RedisServer } from '../../support/redis/server.ts'
 
 const LAZY = { lazyConnect: true }
-/** A client that is refused never connects. */
-const NOWHERE = { path: '/nonexistent/redis.sock' }
 
 it('refuses redis before 6.4', async () => {
-  const client = Object.assign(createClient({ socket: NOWHERE }), { sExpire: undefined })
+  const client = Object.assign(createClient({ socket: { path: '/nonexistent/redis.sock', tls: false } }), {
+    sExpire: undefined,
+  })
   await expect(createRedisBus({ client, key: KEY })).rejects.toMatchObject({
     code: 'invalid_argument',
     message: expect.stringContaining('redis 6.4 or later'),
