@@ -41,7 +41,7 @@ describe.each<[string, (route: Route) => RequestListener | Promise<RequestListen
       new Koa()
         .use((context) => {
           context.respond = false
-          void route(context.req, context.res)
+          void route(context.req as IncomingMessage, context.res as ServerResponse)
         })
         .callback(),
   ],

@@ -41,7 +41,8 @@ export class OnDemandConnection {
 
   /** Makes a subscribed connection notice if it has been dropped. Any reply will do, even a refusal. */
   ping(): void {
-    if (this.#connection.hasSubscribed) this.#connection.send(['PING']).catch(() => {})
+    // Early releases of `ioredis` 5 allow only the lowercase name on a subscribed connection.
+    if (this.#connection.hasSubscribed) this.#connection.send(['ping']).catch(() => {})
   }
 
   close(cause?: unknown): void {

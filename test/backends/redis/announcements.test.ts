@@ -18,7 +18,7 @@ async function observed(server: RedisServer, checkIntervalMs?: number) {
     return seen.hears
   }
   const record = (args: readonly string[], send: (args: readonly string[]) => Promise<unknown>) => {
-    if (args[0] !== 'PING') seen.operations.push(operationOf(args))
+    if (args[0] !== 'ping') seen.operations.push(operationOf(args))
     return send(args)
   }
   const { bus } = await node(server.url, { client: meddled(server.url, record, hears), checkIntervalMs })
