@@ -8,6 +8,7 @@ import { afterAll, beforeAll, describe, expect, onTestFailed, onTestFinished, te
 import { WebSocket } from 'ws'
 import {
   type AttachedSession,
+  type AttachSessionOptions,
   attachSession,
   createAcpHttpStream,
   createAcpWebSocketStream,
@@ -35,8 +36,14 @@ class App {
   readonly #dialogs: Dialog[] = []
   #view = new View()
   resets = 0
+  activity: ReadonlyMap<string, string> = new Map()
 
-  constructor(deployment: Deployment, transport: Transport, port: number, sessionId?: string) {
+  constructor(
+    deployment: Deployment,
+    transport: Transport,
+    port: number,
+    options?: Partial<AttachSessionOptions>,
+  ) {
     const url = `http://127.0.0.1:${port}/acp`
     const retries = { retryMs: 10, maxRetryMs: 100 }
     const stream =
@@ -50,7 +57,15 @@ class App {
       this.#view = new View()
       this.resets++
     }
-    this.session = attachSession(app, stream, { name: 'app', cwd: deployment.cwd, sessionId, onReset })
+    this.session = attachSession(app, stream, {
+      name: 'app',
+      cwd: deployment.cwd,
+      onReset,
+      onActivity: (activity) => {
+        this.activity = activity
+      },
+      ...options,
+    })
     onTestFinished(() => this.session.close())
     onTestFailed(() => console.error(`An app over ${transport}:`, this.session.state, this.conversation))
   }
@@ -96,6 +111,27 @@ function turn(prompt: string, count?: number): ChatMessage[] {
   ]
 }
 
+describe.skipIf(SKIPPED !== undefined).each(AGENT_VERSIONS)('$name in version $version', (agent) => {
+  test('an inbox follows a turn with an approval', { timeout: TIMEOUT_MS }, async () => {
+    const deployment = await Deployment.start(agent)
+    onTestFinished(() => deployment.close(), TIMEOUT_MS)
+    const inbox = new App(deployment, 'websocket', deployment.port, { lazy: true })
+    const app = new App(deployment, 'http', deployment.port)
+    const sessionId = await app.session.ready
+    const activity = () => expect.poll(() => [...inbox.activity], { timeout: WAIT_MS })
+    deployment.model.hold('watched', 2)
+    const ended = app.session.prompt('touch say watched 5')
+    const dialog = await app.untilDialog()
+    await activity().toEqual([[sessionId, 'requires_action']])
+    dialog.allow()
+    await activity().toEqual([[sessionId, 'running']])
+    deployment.model.hold('watched', Infinity)
+    expect(await ended).toEqual(DONE)
+    await activity().toEqual([])
+    expect(inbox.session.state).toMatchObject({ status: 'live', sessionId: undefined })
+  })
+})
+
 const CASES = AGENT_VERSIONS.filter(({ name }) => name === 'claude' || name === 'codex').flatMap((agent) =>
   TRANSPORTS.map((transport) => ({ ...agent, transport })),
 )
@@ -120,7 +156,7 @@ describe.skipIf(SKIPPED !== undefined).each(CASES)(
     /** Another device of the same user, on the other transport. It knows only the session's ID. */
     async function secondClient({ session }: App): Promise<App> {
       const other = transport === 'http' ? 'websocket' : 'http'
-      const app = new App(deployment, other, deployment.port, await session.ready)
+      const app = new App(deployment, other, deployment.port, { sessionId: await session.ready })
       await app.session.ready
       return app
     }

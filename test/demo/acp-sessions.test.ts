@@ -108,6 +108,38 @@ describeInBrowser('the page with ten sessions', () => {
     expect(await page.inputValue('#prompt')).toBe('Later')
   })
 
+  it('still shows a waiting prompt after a reload, until the conversation has it', async () => {
+    const page = await open()
+    faults = faultsOf(page, (text) => text.includes('WebSocket'))
+    await page.routeWebSocket('**/acp', (socket) => {
+      const server = socket.connectToServer()
+      socket.onMessage((text) => {
+        if (!isLosing || !`${text}`.includes('"session/prompt"')) server.send(text)
+      })
+    })
+    let isLosing = true
+    await page.reload()
+    await page.locator('#send:enabled').click(PATIENCE)
+    await page.reload()
+    await page.locator('#send:enabled').waitFor(PATIENCE)
+    expect(await page.locator('.waiting', { hasText: 'before the reload' }).count()).toBe(10)
+    isLosing = false
+    await page.click('#send')
+    await expect.poll(() => page.locator('.user').count(), PATIENCE).toBe(10)
+    await page.reload()
+    await page.locator('#send:enabled').waitFor(PATIENCE)
+    expect(await page.locator('.waiting').count()).toBe(0)
+  })
+
+  it('is linked from the first page in a narrow window, and back', async () => {
+    const page = await open()
+    await page.setViewportSize({ width: 360, height: 700 })
+    await page.getByRole('link', { name: 'Disconnect demo' }).click()
+    await page.getByRole('link', { name: 'Ten sessions' }).click()
+    await page.locator('#send:enabled').waitFor(PATIENCE)
+    expect(await page.locator('article').count()).toBe(10)
+  })
+
   it('fits every window width and has readable contrast in both color schemes', async () => {
     const page = await open()
     await page.click('#send')

@@ -5,6 +5,7 @@ import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Page } from 'playwright-core'
 import { describe, expect, test } from 'vitest'
+import { expectReadable } from '../demo/browser.ts'
 import { conversationOf, describeGuidePage, eventually, send, statusOf } from './acp-page.ts'
 import { FIRST_DEVICES, PHONE, playPhoneScene } from './acp-phone.ts'
 import { temporaryFolder } from './support.ts'
@@ -55,6 +56,22 @@ describeGuidePage('conversations', (startPage) => {
         true,
         true,
       ])
+    })
+
+    test('shows which conversations run or wait', async () => {
+      const { openTab } = await start(version)
+      const [tab, other] = [await openTab(), await openTab()]
+      const labels = () => eventually(() => tab.locator('nav .activity:not(:empty)').allTextContents())
+      await other.getByLabel('Mode').selectOption('default')
+      await send(other, 'write say endless')
+      await labels().toEqual(['1 waiting'])
+      await tab.getByText('Conversations').click()
+      await labels().toEqual(['1 waiting', 'Waiting for you'])
+      await expectReadable(tab, 'activity')
+      await other.getByRole('button', { name: 'Allow', exact: true }).click()
+      await labels().toEqual(['Working…'])
+      await other.getByRole('button', { name: 'Stop' }).click()
+      await labels().toEqual([])
     })
 
     test('names a conversation in the address once it has a message, and forgets it at logout', async () => {

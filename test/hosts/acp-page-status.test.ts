@@ -58,6 +58,7 @@ describeGuidePage('status', (start) => {
       app.goOnline()
       await statusOf(tab).toContain('Your login has ended.')
       await inputOf(tab).toBe('say second')
+      expect(await tab.locator('output').textContent()).toBe('')
       await tab.reload()
       await statusOf(tab).toContain('Your login has ended.')
       await inputOf(tab).toBe('say second')
@@ -100,14 +101,42 @@ describeGuidePage('status', (start) => {
       await inputOf(tab).toBe('say <b>\nand more')
     })
 
-    test("a draft is dropped with a conversation that is gone, which may be another user's", async () => {
+    test('a draft outlasts a conversation that is gone', async () => {
       const { app, tab } = await afterOneTurn()
-      await tab.evaluate(() => sessionStorage.setItem('draft other', '{ "draft": "secret", "prompts": [] }'))
+      await tab.evaluate(() => sessionStorage.setItem('draft other', '{ "draft": "unsent", "prompts": [] }'))
       await tab.goto(`${app.url}?session=other`)
       await statusOf(tab).toContain('cannot find it')
       await tab.getByLabel('Mode').waitFor()
-      await inputOf(tab).toBe('')
-      expect(await tab.evaluate(() => JSON.stringify(sessionStorage))).not.toContain('secret')
+      await inputOf(tab).toBe('unsent')
+      await tab.reload()
+      await inputOf(tab).toBe('unsent')
+    })
+
+    test('a visitor who never logged in is asked to, once', async () => {
+      const app = await start(version)
+      await app.context.clearCookies()
+      const tab = await app.openTab()
+      await statusOf(tab).toBe('Log in, then reload.Reload')
+      await send(tab, 'say first')
+      await inputOf(tab).toBe('say first')
+      expect(await tab.locator('output').textContent()).toBe('')
+    })
+
+    test('a page of an unlisted origin is told so, and the server prints the entry', async () => {
+      const app = await start(version)
+      // Another port makes another origin, which gets the cookie all the same.
+      const tab = await app.context.newPage()
+      await tab.addInitScript((url) => {
+        globalThis.WebSocket = class extends WebSocket {
+          constructor(_: string | URL, protocols?: string | string[]) {
+            super(url, protocols)
+          }
+        }
+      }, `${app.url}acp`)
+      await tab.goto(app.unlistedOrigin)
+      const { origin } = new URL(app.unlistedOrigin)
+      await statusOf(tab).toContain(`(403): allowedOrigins does not include ${origin}`)
+      await eventually(async () => app.serverOutput()).toContain(`allowedOrigins: […, "${origin}"]`)
     })
 
     test('a logout forgets a waiting prompt', async () => {
@@ -167,7 +196,11 @@ describeGuidePage('status', (start) => {
 
     test('a folder in which no conversation starts is named', async () => {
       const app = await start(version, { pageCwd: '/no/such/folder' })
-      await statusOf(await app.openTab()).toContain('started in /no/such/folder: spawn failed')
+      const tab = await app.openTab()
+      await statusOf(tab).toContain('started in /no/such/folder: spawn failed')
+      await send(tab, 'say first')
+      await inputOf(tab).toBe('say first')
+      expect(await tab.locator('output').textContent()).toBe('')
     })
   })
 

@@ -6,6 +6,7 @@ import { existsSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { build } from 'esbuild'
+import type { Page } from 'playwright-core'
 import { expect, onTestFinished, test } from 'vitest'
 import { printedWith } from '../support/manual/printed.ts'
 import { chaosProxy } from '../support/network/chaos-proxy.ts'
@@ -38,10 +39,10 @@ async function openReactPage(app: GuidePage, sessionId: string | null) {
   const contents = `${printedWith('guides/acp.md', 'function Chat')}
     import { Activity, StrictMode } from 'react'
     import { createRoot } from 'react-dom/client'
-    const props = ${JSON.stringify({ cwd: app.cwd, sessionId })}
+    const props = { cwd: ${JSON.stringify(app.cwd)}, sessionId: location.hash.slice(1) || null }
     const root = createRoot(document.querySelector('main'))
     window.render = (mode, change) =>
-      root.render(<StrictMode><Activity mode={mode}><Chat {...Object.assign(props, change)} /></Activity></StrictMode>)
+      root.render(<StrictMode><Activity mode={mode}><Chat {...Object.assign(props, change)} key={props.cwd} /></Activity></StrictMode>)
     render('visible')`
   const folder = join(app.recipe, '../public')
   await build({
@@ -52,8 +53,10 @@ async function openReactPage(app: GuidePage, sessionId: string | null) {
     outfile: join(folder, 'react.js'),
   })
   await writeFile(join(folder, 'react.html'), '<main></main><script src="react.js"></script>')
-  return app.openTab(`${app.url}react.html`)
+  return app.openTab(`${app.url}react.html#${sessionId ?? ''}`)
 }
+
+const textsOf = (page: Page, selector = '[role=log] p') => page.locator(selector).allTextContents()
 
 /** A conversation in which the recipe's page has asked for a write, which awaits its permission. */
 async function startAsking(app: GuidePage) {
@@ -71,8 +74,8 @@ describeGuidePage('the terminal', (start) => {
     const terminal = startTerminal(app, {}, sessionId)
     await terminal.shows(/\/2 Reject/)
     await terminal.shows(/live, running/)
-    for (const line of ['  ', 'say next', ' /1 ']) terminal.type(line)
-    await terminal.shows(/"say next" is waiting.*file3.*next3/s)
+    for (const line of ['  ', '/9', 'say next', ' /1 ']) terminal.type(line)
+    await terminal.shows(/no choice \/9.*"say next" is waiting.*file3.*next3/s)
     expect(terminal.output().match(/\/2 Reject/g)).toHaveLength(1)
     expect(terminal.output().match(/^> .*/gm)).toEqual(['> write say file', '> say next'])
     expect([existsSync(join(app.cwd, 'file.txt')), terminal.output().includes('not count')]).toEqual([
@@ -120,17 +123,11 @@ describeGuidePage('React', (start) => {
   async function openChat() {
     const app = await start(1)
     const page = await openReactPage(app, null)
-    const alerts: string[] = []
-    page.on('dialog', (dialog) => {
-      alerts.push(dialog.message())
-      void dialog.dismiss()
-    })
     const status = () => page.getByRole('status').textContent()
     await eventually(status).toContain('live')
     return {
       app,
       page,
-      alerts,
       status,
       sessionId: (await status())?.split(':')[0] as string,
       async ask(text: string) {
@@ -139,22 +136,21 @@ describeGuidePage('React', (start) => {
       },
       async hideAndShow() {
         await page.evaluate('render("hidden")')
-        await eventually(() => page.textContent('[role=status]')).toContain('closed')
+        await page.locator('[role=status]').waitFor({ state: 'hidden' })
         await page.evaluate('render("visible")')
       },
     }
   }
 
   test('keeps its conversation while it is hidden, and starts another in another folder', async () => {
-    const { app, page, alerts, status, sessionId, ask, hideAndShow } = await openChat()
+    const { app, page, status, sessionId, ask, hideAndShow } = await openChat()
     await ask('say endless')
     await page.getByText('endless1').waitFor()
     await hideAndShow()
     await eventually(status).toBe(`${sessionId}: live, running`)
-    expect([await page.textContent('pre'), await page.inputValue('input'), alerts]).toEqual([
-      '\n> say endless\nendless1',
+    expect([await textsOf(page), await page.inputValue('textarea')]).toEqual([
+      ['say endless', 'endless1'],
       '',
-      [],
     ])
     await page.evaluate(`render('visible', ${JSON.stringify({ cwd: app.recipe })})`)
     await eventually(status).toContain('live, idle')
@@ -170,8 +166,40 @@ describeGuidePage('React', (start) => {
     app.goOffline()
     await eventually(status).toContain('reconnecting')
     await ask('say later')
+    await eventually(() => textsOf(page, '.waiting')).toEqual(['say later (waiting)'])
     await hideAndShow()
-    await eventually(() => page.inputValue('input')).toBe('say later')
+    await eventually(() => page.inputValue('textarea')).toBe('say later')
+  })
+
+  test('shows a prompt that waits for a turn, keeps it across a reload, and runs it once', async () => {
+    const app = await start(1)
+    const page = await openReactPage(app, (await startAsking(app)).sessionId)
+    const [input, button] = [page.getByRole('textbox'), page.getByRole('button', { name: 'Send' })]
+    await eventually(() => page.textContent('[role=status]')).toContain('live, running')
+    await input.fill('say next')
+    await button.click()
+    await eventually(() => textsOf(page, '.waiting')).toEqual(['say next (waiting)'])
+    await input.fill('and more')
+    await page.reload()
+    await page.getByRole('button', { name: 'Allow' }).waitFor()
+    await eventually(() => page.textContent('[role=status]')).toContain('live, running')
+    expect([await input.inputValue(), await button.isDisabled()]).toEqual(['say next\nand more', true])
+    await page.getByRole('button', { name: 'Allow' }).click()
+    await page.getByText('next3').waitFor()
+    expect([await input.inputValue(), await textsOf(page, '.user')]).toEqual([
+      'and more',
+      ['write say file', 'say next'],
+    ])
+  })
+
+  test('ends a call that its turn has left open', async () => {
+    const { app, page, ask } = await openChat()
+    const earlier = [{ sessionUpdate: 'tool_call', toolCallId: 'call', title: 'Play', status: 'pending' }]
+    await writeFile(join(app.cwd, 'script.json'), JSON.stringify({ earlier, toolCall: {} }))
+    await ask('play')
+    await eventually(() => textsOf(page, '.tool')).toEqual(['Play (pending)'])
+    await page.getByRole('button', { name: 'Stop' }).click()
+    await eventually(() => textsOf(page, '.tool')).toEqual(['Play (unfinished)'])
   })
 
   test('still shows its conversation if it returns while offline', async () => {
@@ -181,23 +209,23 @@ describeGuidePage('React', (start) => {
     app.goOffline()
     await hideAndShow()
     await eventually(status).toContain('failed to open')
-    const text = await page.textContent('pre')
-    expect(text).toContain('first3')
+    const texts = await textsOf(page)
+    expect(texts).toEqual(['say first', 'first1 first2 first3'])
     app.goOnline()
-    await page.getByRole('button', { name: 'Reconnect' }).click()
+    await page.getByRole('button', { name: 'Open' }).click()
     await eventually(status).toContain('live')
-    expect(await page.textContent('pre')).toBe(text)
+    expect(await textsOf(page)).toEqual(texts)
   })
 
   test('does not offer a running prompt again when the login ends', async () => {
-    const { app, page, status, ask, alerts } = await openChat()
+    const { app, page, status, ask } = await openChat()
     await ask('say endless')
     await page.getByText('endless1').waitFor()
     await app.context.clearCookies()
     app.goOffline()
     app.goOnline()
     await eventually(status).toMatch(/closed, .*401/)
-    expect([await page.inputValue('input'), alerts]).toEqual(['', []])
+    expect([await page.inputValue('textarea'), await page.textContent('output')]).toEqual(['', ''])
   })
 
   test('attaches to its conversation again after the session has closed', async () => {
@@ -205,9 +233,9 @@ describeGuidePage('React', (start) => {
     await ask('say first')
     await eventually(status).toContain('end_turn')
     await ask('exit')
-    await page.getByRole('button', { name: 'Reconnect' }).click()
+    await page.getByRole('button', { name: 'Open' }).click()
     await eventually(status).toContain(`${sessionId}: live`)
-    expect(await page.textContent('pre')).toContain('first3')
+    expect(await textsOf(page)).toContain('first1 first2 first3')
   })
 })
 
@@ -236,9 +264,12 @@ describeGuidePage('React and the terminal', (start) => {
     for (const line of ['/1', '/4']) terminal.type(line)
     await page.getByRole('button', { name: 'Allow' }).waitFor({ state: 'detached' })
     await eventually(() => page.getByRole('status').textContent()).toContain('live, end_turn')
-    expect(await page.textContent('pre')).toBe(
-      '\n> write say first 3\nfirst1 first2 first3\n> write say second 3\nsecond1 second2 second3',
-    )
+    expect(await textsOf(page, '.user, .agent')).toEqual([
+      'write say first 3',
+      'first1 first2 first3',
+      'write say second 3',
+      'second1 second2 second3',
+    ])
     expect([exists('first'), exists('second'), app.errors]).toEqual([true, false, []])
     terminal.detach()
     expect(await terminal.exited).toBe(0)

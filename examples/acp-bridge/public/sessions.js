@@ -9,6 +9,8 @@ import { keepDraft } from './draft.js'
 import { createTranscript } from './transcript.js'
 
 const COUNT = 10
+/** The bridge may still have the prompt, waiting for another turn. */
+const RESTORED = 'Waiting since before the reload. If the agent is idle, ask again.'
 
 const elements = Object.fromEntries(
   [...document.querySelectorAll('[id]')].map((element) => [element.id, element]),
@@ -38,6 +40,19 @@ function addPane(cwd, sessionId) {
     },
   })
   panes.push({ session, transcript })
+  const saved = JSON.parse(sessionStorage.getItem(`waiting ${sessionId}`))
+  if (saved) void showWaiting({ session, transcript }, { ...saved, note: RESTORED })
+}
+
+/** Saves the prompt for as long as it waits, so that the page still shows it after a reload. */
+async function showWaiting({ session, transcript }, prompt, turn) {
+  const key = `waiting ${session.state.sessionId}`
+  const { text, earlier = transcript.countPrompts(text), note } = prompt
+  const saved = JSON.stringify({ text, earlier, id: Math.random() })
+  sessionStorage.setItem(key, saved)
+  await transcript.showWaiting(text, turn, { earlier, note })
+  // Unless a later prompt has replaced it.
+  if (sessionStorage.getItem(key) === saved) sessionStorage.removeItem(key)
 }
 
 function showState() {
@@ -67,7 +82,7 @@ elements.ask.addEventListener('submit', async (event) => {
       const turn = session
         .prompt(text)
         .catch(({ message }) => transcript.addError('The prompt failed.', message))
-      void transcript.showWaiting(text, turn)
+      void showWaiting({ session, transcript }, { text }, turn)
       return turn
     }),
   )

@@ -143,10 +143,16 @@ export function createTranscript(root, isReplayed = () => false) {
   return {
     abandonCalls,
 
-    /** Shows a prompt as waiting, until the conversation has it or `turn` settles. Resolves then. One prompt can wait at a time. */
-    showWaiting(text, turn) {
+    countPrompts,
+
+    /**
+     * Shows a prompt as waiting, until the conversation has it, `turn` settles or another prompt replaces it. Resolves then.
+     * `earlier`: how often the conversation had this text when the prompt was sent.
+     */
+    showWaiting(text, turn, { earlier = countPrompts(text), note = 'Waiting…' } = {}) {
+      waiting?.end()
       const bubble = element('p', 'waiting', printable(text))
-      bubble.append(element('small', '', 'Waiting…'))
+      bubble.append(element('small', '', note))
       root.append(bubble)
       isFollowing = true
       follow()
@@ -156,8 +162,8 @@ export function createTranscript(root, isReplayed = () => false) {
           if (waiting?.root === bubble) waiting = undefined
           resolve()
         }
-        waiting = { root: bubble, text, earlier: countPrompts(text), end }
-        turn.then(end, end)
+        waiting = { root: bubble, text, earlier, end }
+        turn?.then(end, end)
       })
     },
 

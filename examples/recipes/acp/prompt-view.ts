@@ -25,8 +25,9 @@ let restored: Prompt[] = []
 let key: string | undefined
 let isLive = false
 let isIdle = false
-/** What an earlier page has saved, until that conversation has opened. */
-let unclaimed = ''
+let lastState: AttachedState | undefined
+/** A notice has named an error of the conversation since the last prompt was sent. */
+let hasNotice = false
 
 const keyOf = (sessionId = '') => `draft ${sessionId}`
 const joined = (...texts: string[]) => texts.filter(Boolean).join('\n')
@@ -38,7 +39,6 @@ export function offerForm(sessionId: string | undefined, ask: (text: string) => 
   const { draft, prompts }: Saved = JSON.parse(storage.getItem(key) ?? '{ "draft": "", "prompts": [] }')
   restored = prompts
   input.value = joined(textOf(restored), draft)
-  unclaimed = input.value
   refreshPrompts()
 
   form.onsubmit = async (event) => {
@@ -53,12 +53,14 @@ export function offerForm(sessionId: string | undefined, ask: (text: string) => 
     send.disabled = true
     input.value = textOf(restored)
     problem.value = ''
+    hasNotice = lastState?.error !== undefined
     refreshPrompts()
     try {
       await ask(prompt.text)
     } catch (error) {
       if (!key) return
-      problem.value = (error as Error).message
+      const { message } = error as Error
+      if (!hasNotice && message !== lastState?.turn.error?.message) problem.value = message
       input.value = joined(prompt.text, input.value) // with what the user has typed since
     }
     stopWaiting(prompt)
@@ -80,21 +82,17 @@ input.onkeydown = (event) => {
   send.click()
 }
 
-export function followState({ sessionId, status, turn }: AttachedState) {
+export function followState(state: AttachedState) {
+  const { sessionId, status, turn, error } = state
+  lastState = state
+  hasNotice ||= error !== undefined
   isLive = status === 'live'
   isIdle = isLive && turn.state !== 'running'
-  if (isLive) unclaimed = ''
   if (key && sessionId && key !== keyOf(sessionId)) {
     storage.removeItem(key)
     key = keyOf(sessionId)
   }
   refreshPrompts()
-}
-
-/** The saved text of a conversation that is gone may be that of the tab's previous user. */
-export function dropSavedText() {
-  restored = []
-  input.value = input.value.replace(unclaimed, '')
 }
 
 /** Call this when the user's messages have changed. */

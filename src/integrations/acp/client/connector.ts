@@ -118,6 +118,7 @@ export class Connector {
       ...termsIn(params),
       connection: this.#saved.connection,
       client: this.#clientName,
+      owner: termsIn(this.#initializeResult)?.owner,
       reopens: true,
       ...(this.#connection && !this.#listener.isUserWaiting() && { reconnect: true }),
     }

@@ -1,6 +1,7 @@
 /* The errors that end an ACP client, each with a suggested fix. */
 
 import type { CodedError } from '../../../util/errors.ts'
+import { OTHER_OWNER } from '../wire.ts'
 import { isHttpError } from './http-request.ts'
 
 /** A fatal error on both sides of a client stream. The message suggests a fix. `cause` is the last request's error. */
@@ -44,11 +45,9 @@ export function explainHttpError(error: unknown): unknown {
   if (!isHttpError(error)) return error
   const { status } = error
   if (status === 401) {
-    return new AcpClientError(
-      'unauthorized',
-      'the server requires valid credentials (401): log in, or check `headers`',
-      error,
-    )
+    const cause =
+      error.body === OTHER_OWNER ? 'another user has logged in' : 'the server requires a valid login'
+    return new AcpClientError('unauthorized', `${cause} (401)`, error)
   }
   if (status === 403)
     return new AcpClientError('forbidden', `the server denied access (403)${reasonIn(error)}`, error)

@@ -10,6 +10,7 @@ import {
   isLastFrame,
   ResumingStream,
   type ResyncData,
+  RetryPolicy,
   type SseRetry,
   type SseStream,
   StreamRequests,
@@ -62,6 +63,8 @@ export function openEventStream(
   return new ResumingStream<Message>(new StreamRequests(settings.url, options, true), options, {
     isBus: true,
     hasSteadyProbes: true,
+    // Here, a 404 means that the bridge has forgotten the connection.
+    retries: new RetryPolicy({ ...options, notFoundGraceMs: 0 }),
     createReader: (buffer, reports) => {
       reader = new MessageBlockReader(session, buffer, reports)
       return reader

@@ -298,7 +298,7 @@ function limitHttpRetries(maxRetries = Infinity): (error: unknown) => boolean {
 
 /** With any other retryable status, the bridge may have processed the request. */
 function wasNotProcessed(error: unknown): boolean {
-  return isHttpError(error) && /^(425|429|503)$/.test(`${error.status}`)
+  return isHttpError(error) && /^(401|425|429|503)$/.test(`${error.status}`)
 }
 
 function isBridgeClosed({ method, params }: Message): boolean {

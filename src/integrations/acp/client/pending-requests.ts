@@ -26,8 +26,8 @@ export interface PendingRequest {
 type FailureCode = 'gone' | 'session_expired' | 'connection_lost'
 
 const FAILURE_MESSAGES: Record<FailureCode, string> = {
-  gone: 'the session has ended',
-  session_expired: 'the session has expired',
+  gone: 'the conversation is no longer open',
+  session_expired: 'the agent no longer has this conversation',
   connection_lost:
     'the connection was lost before the response arrived. The agent may have processed the request',
 }

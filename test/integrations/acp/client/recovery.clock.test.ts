@@ -402,7 +402,7 @@ describe.each(TRANSPORTS)('over %s', (_, connect) => {
 
 describe('what a client cannot recover from', () => {
   it.each([
-    [401, 'unauthorized', /`headers`/],
+    [401, 'unauthorized', /login/],
     [403, 'forbidden', /allowedOrigins/],
     [404, 'not_found', /path/],
   ])('is one error that says what to do (%i)', async (status, code, advice) => {

@@ -58,7 +58,7 @@ export interface OpenedSession {
  */
 const MAX_REPLAYS_WITH_GAPS = 2
 
-const NOT_STORED = 'the session has expired or never existed, and the agent cannot open a stored session'
+const NOT_STORED = 'the conversation has expired or never existed, and the agent cannot open a stored session'
 
 /** The agent's replays for one client since the last turn. */
 interface Replays {
