@@ -225,7 +225,7 @@ describeGuidePage('React', (start) => {
     app.goOffline()
     app.goOnline()
     await eventually(status).toMatch(/closed, .*401/)
-    expect([await page.inputValue('textarea'), await page.textContent('output')]).toEqual(['', ''])
+    expect([await page.inputValue('textarea'), await page.textContent('[role=alert]')]).toEqual(['', ''])
   })
 
   test('attaches to its conversation again after the session has closed', async () => {
