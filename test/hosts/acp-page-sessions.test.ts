@@ -59,7 +59,7 @@ describeGuidePage('conversations', (startPage) => {
     })
 
     test('shows which conversations run or wait', async () => {
-      const { openTab } = await start(version)
+      const { openTab, restart } = await start(version)
       const [tab, other] = [await openTab(), await openTab()]
       const labels = () => eventually(() => tab.locator('nav .activity:not(:empty)').allTextContents())
       await other.getByLabel('Mode').selectOption('default')
@@ -70,7 +70,7 @@ describeGuidePage('conversations', (startPage) => {
       await expectReadable(tab, 'activity')
       await other.getByRole('button', { name: 'Allow', exact: true }).click()
       await labels().toEqual(['Working…'])
-      await other.getByRole('button', { name: 'Stop' }).click()
+      await restart()
       await labels().toEqual([])
     })
 
