@@ -192,6 +192,17 @@ describeGuidePage('React', (start) => {
     ])
   })
 
+  test('works without storage', async () => {
+    const app = await start(1)
+    await app.context.addInitScript(
+      "Object.defineProperty(window, 'sessionStorage', { get: () => JSON.parse('') })",
+    )
+    const page = await openReactPage(app, null)
+    await page.getByRole('textbox').fill('say first')
+    await page.getByRole('button', { name: 'Send' }).click()
+    await eventually(() => textsOf(page)).toEqual(['say first', 'first1 first2 first3'])
+  })
+
   test('ends a call that its turn has left open', async () => {
     const { app, page, ask } = await openChat()
     const earlier = [{ sessionUpdate: 'tool_call', toolCallId: 'call', title: 'Play', status: 'pending' }]

@@ -26,7 +26,7 @@ type Prompt = {
   isReturned?: boolean
 }
 
-export function createChat(cwd: string, sessionId: string | null) {
+export function createChat(cwd: string, sessionId: string | null, url = '/acp') {
   const listeners = new Set<() => void>()
   let session: AttachedSession<unknown> | undefined
   let prompts: Prompt[] = []
@@ -43,13 +43,15 @@ export function createChat(cwd: string, sessionId: string | null) {
   }
 
   function update(change: Partial<typeof chat>) {
-    let { state, entries, draft } = { ...chat, ...change }
+    let { state, entries, draft, problem } = { ...chat, ...change }
     const isRunning = state?.turn.state === 'running'
     if (state && state.status !== 'loading' && !isRunning) entries = endCalls(entries)
     if (state?.status === 'live') draft = removeArrived(entries, draft)
+    if (problem === state?.turn.error?.message) problem = ''
     const waiting = prompts.filter(({ isReturned }) => !isReturned).map(({ text }) => text)
     const mayRepeat = isRunning && prompts.some(({ text, isReturned }) => isReturned && draft.includes(text))
-    chat = { ...chat, ...change, entries, waiting, draft, canSend: draft.trim() !== '' && !mayRepeat }
+    const canSend = draft.trim() !== '' && !mayRepeat
+    chat = { ...chat, ...change, entries, waiting, draft, problem, canSend }
     save()
     for (const listener of listeners) listener()
   }
@@ -69,21 +71,25 @@ export function createChat(cwd: string, sessionId: string | null) {
   }
 
   function save() {
-    sessionStorage.removeItem(storageKey)
-    if (chat.state?.sessionId) storageKey = `chat ${chat.state.sessionId}`
     const draft = joined(...chat.waiting, chat.draft)
     const returned = prompts.map((prompt) => ({ ...prompt, isReturned: true }))
     try {
+      sessionStorage.removeItem(storageKey)
+      if (chat.state?.sessionId) storageKey = `chat ${chat.state.sessionId}`
       if (draft) sessionStorage.setItem(storageKey, JSON.stringify({ draft, prompts: returned }))
     } catch {
-      // A full storage must not keep the user from sending.
+      // A full or blocked storage must not keep the user from sending.
     }
   }
 
   function restore() {
-    const saved = JSON.parse(sessionStorage.getItem(storageKey) ?? '{ "draft": "", "prompts": [] }')
-    prompts = saved.prompts
-    update({ draft: saved.draft })
+    try {
+      const saved = JSON.parse(sessionStorage.getItem(storageKey) ?? '{ "draft": "", "prompts": [] }')
+      prompts = saved.prompts
+      update({ draft: saved.draft })
+    } catch {
+      // The browser blocks the storage.
+    }
   }
 
   async function askPermission({
@@ -116,7 +122,7 @@ export function createChat(cwd: string, sessionId: string | null) {
         update({ entries: fold(chat.entries, params.update, chat.state?.status === 'loading') }),
       )
     let resets = 0
-    session = attachSession(app, createAcpWebSocketStream('/acp'), {
+    session = attachSession(app, createAcpWebSocketStream(url), {
       name: 'page',
       cwd,
       sessionId,
@@ -136,12 +142,12 @@ export function createChat(cwd: string, sessionId: string | null) {
       () => undefined,
       (thrown: Error) => thrown,
     )
-    const { status, error: shown, turn } = used.state
+    const { status, error: shown } = used.state
     prompt.isReturned = error && status === 'closed' && prompts.includes(prompt)
     if (!prompt.isReturned) prompts = prompts.filter((other) => other !== prompt)
     // After a close, a turn that has started continues.
     if (!error || (status === 'closed' && !prompt.isReturned)) return update({})
-    const isShown = status === 'closed' || shown || turn.error?.message === error.message
+    const isShown = status === 'closed' || shown
     update({ draft: joined(prompt.text, chat.draft), problem: isShown ? '' : error.message })
   }
 
@@ -158,6 +164,12 @@ export function createChat(cwd: string, sessionId: string | null) {
     stop: () => session?.stop(),
     /** Continues after the status `failed`, `moved`, `gone` or `closed`. */
     open: () => (session?.state.status === 'closed' ? connect() : void session?.open()),
+    /** Call this at logout, or the tab's next user sees the draft. */
+    logOut() {
+      prompts = []
+      session?.close()
+      update({ entries: [], draft: '' })
+    },
   }
 }
 
@@ -166,7 +178,10 @@ const joined = (...texts: string[]) => texts.filter(Boolean).join('\n')
 function fold(entries: Entry[], update: SessionUpdate, isHistory: boolean): Entry[] {
   const { sessionUpdate: kind } = update
   if (kind === 'tool_call' || kind === 'tool_call_update') {
-    const known = entries.find(({ id }) => id === update.toolCallId)
+    const at = entries.map(({ id }) => id).lastIndexOf(update.toolCallId)
+    // An agent may use the ID again in a later turn.
+    const isNew = kind === 'tool_call' && entries.slice(at).some(({ role }) => role === 'user')
+    const known = isNew ? undefined : entries[at]
     const text = update.title ?? known?.text ?? 'Tool'
     const status = update.status ?? known?.status ?? 'pending'
     const call: Entry = { role: 'tool', id: update.toolCallId, text, status }
