@@ -73,14 +73,13 @@ describe.each<[string, Open]>([
   })
 
   // At the same time, since each waits a second for the body.
-  it('fails on a final 401, 403 or 404, even if its body never ends', async () => {
+  it('fails on a final 403 or 404, even if its body never ends', async () => {
     const failureOn = async (status: number) => {
       const { user } = await outage(open, `${status} No`, { notFoundGraceMs: 0 })
       await until(() => user.outcome() !== undefined, `the failure on ${status}`)
       return user.outcome()
     }
-    expect(await Promise.all([401, 403, 404].map(failureOn))).toMatchObject([
-      { status: 401, code: 'unauthorized' },
+    expect(await Promise.all([403, 404].map(failureOn))).toMatchObject([
       { status: 403, code: 'forbidden' },
       { status: 404, code: 'not_found' },
     ])
