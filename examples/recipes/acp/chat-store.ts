@@ -143,7 +143,7 @@ export function createChat(cwd: string, sessionId: string | null, url = '/acp') 
       (thrown: Error) => thrown,
     )
     const { status, error: shown } = used.state
-    prompt.isReturned = error && status === 'closed' && prompts.includes(prompt)
+    prompt.isReturned = error !== undefined && status === 'closed' && prompts.includes(prompt)
     if (!prompt.isReturned) prompts = prompts.filter((other) => other !== prompt)
     // After a close, a turn that has started continues.
     if (!error || (status === 'closed' && !prompt.isReturned)) return update({})
