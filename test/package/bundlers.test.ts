@@ -3,7 +3,7 @@ import { build } from 'esbuild'
 import { rollup } from 'rollup'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { SCENARIO } from '../runtimes/expected.ts'
-import { copyPrograms, type Project, runJson, usePackedProject } from './support/project.ts'
+import { copyPrograms, link, type Project, runJson, usePackedProject } from './support/project.ts'
 
 const project = usePackedProject()
 
@@ -51,5 +51,38 @@ describe('what a bundler leaves of the package', () => {
     const output = join(project().directory, `${name}.mjs`)
     await bundler(project(), join(project().directory, 'bundled.mjs'), output)
     expect(await runJson(project(), output)).toEqual({ scenario: SCENARIO, shared: { serialised: 1 } })
+  })
+})
+
+describe('resumable-bus/ai-sdk', () => {
+  async function bundle(contents: string, alias: Record<string, string> = {}): Promise<string> {
+    const stdin = { contents, resolveDir: project().directory }
+    const { outputFiles } = await build({
+      stdin,
+      alias,
+      bundle: true,
+      write: false,
+      format: 'esm',
+      logLevel: 'error',
+    })
+    return outputFiles[0]?.text ?? ''
+  }
+
+  test("a page's bundle has no server code, of this package or of the SDK", async () => {
+    await link(project(), 'ai')
+    const names = ['function beginTurn', 'function resumable(', 'function convertToModelMessages']
+    const namesIn = (code: string) => names.filter((name) => code.includes(name))
+    const page = await bundle("export { ResumableChatTransport } from 'resumable-bus/ai-sdk'")
+    const server = await bundle("export * from 'resumable-bus/ai-sdk'; export * from 'resumable-bus/fetch'")
+    expect([namesIn(page), namesIn(server)]).toEqual([[], names])
+  })
+
+  test('loads with an `ai` that lacks its functions, and names the version that it needs', async () => {
+    const code = await bundle("export * from 'resumable-bus/ai-sdk'", {
+      ai: 'data:text/javascript,export {}',
+    })
+    const entry = await import(`data:text/javascript,${encodeURIComponent(code)}`)
+    await expect(entry.beginTurn({}, {})).rejects.toMatchObject({ code: 'sdk_outdated' })
+    expect(() => new entry.ResumableChatTransport({})).toThrow('version 7')
   })
 })

@@ -1,7 +1,7 @@
 /* The page's chat, in the three shapes that the AI SDK gives it. */
 
 import type { ChatRequestOptions, UIMessage } from 'ai'
-import { isShown, settleApprovals } from './parts.ts'
+import { isShown, settleApprovals } from '../parts.ts'
 
 /** What React's or Vue's `useChat` returns, or a `Chat`. It is matched by shape, since each framework's package has its own `ai`. */
 export interface JoinableChat<Message extends UIMessage = UIMessage> {
@@ -11,24 +11,24 @@ export interface JoinableChat<Message extends UIMessage = UIMessage> {
   messages: Message[] | { value: Message[] }
   /** Only React has it. */
   setMessages?(change: (messages: Message[]) => Message[]): void
-  /** Joins a run that continues the last message. */
+  /** Reads a run that continues the last message. */
   sendMessage(message: undefined, options: Pick<ChatRequestOptions, 'metadata'>): Promise<void>
-  /** Joins any other run. */
+  /** Reads any other run. */
   resumeStream(options: Pick<ChatRequestOptions, 'metadata'>): Promise<void>
   /** Stops reading. */
   stop(): Promise<void>
 }
 
-export const idOf = ({ id }: Pick<JoinableChat, 'id'>) => (typeof id === 'string' ? id : id.value)
+export const idOf = ({ id }: Pick<JoinableChat, 'id'>): string => (typeof id === 'string' ? id : id.value)
 
-/**
- * Shows `saved`, or else the page's own messages, and returns the result. It leaves out empty responses, which are running or
- * left by a crash, and settles the approvals of earlier ones.
- */
-export function show<Message extends UIMessage>(chat: JoinableChat<Message>, saved?: Message[]): Message[] {
+/** Shows the messages that `choose` returns for the page's own, and returns them. */
+export function setMessages<Message extends UIMessage>(
+  chat: JoinableChat<Message>,
+  choose: (own: Message[]) => Message[],
+): Message[] {
   let shown: Message[] = []
-  function change(own: Message[]) {
-    shown = (saved ?? own)
+  function change(own: Message[]): Message[] {
+    shown = choose(own)
       .filter(isShown)
       .map((message, at, all) => (at < all.length - 1 ? settleApprovals(message) : message))
     return shown

@@ -1,0 +1,182 @@
+import * as ai from 'ai'
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
+import { ResumableChatTransport } from '../../../src/integrations/ai-sdk/index.ts'
+import { useConsole } from '../../support/console.ts'
+import { until } from '../../support/until.ts'
+import { chatSite, textOf } from './site.ts'
+
+const printed = useConsole()
+beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
+afterEach(() => void vi.useRealTimers())
+
+class PlainChat extends ai.AbstractChat<ai.UIMessage> {}
+
+function start(siteOptions?: object) {
+  const site = chatSite(siteOptions)
+  const fetch: typeof globalThis.fetch = (url, init) => site.handle(new Request(url, init))
+  function open(options: object = {}) {
+    const load = async () => site.saved()
+    const transport = new ResumableChatTransport({
+      api: 'http://host/api/chat',
+      user: 'ann',
+      load,
+      fetch,
+      ...options,
+    })
+    const state: ai.ChatState<ai.UIMessage> = {
+      status: 'ready',
+      error: undefined,
+      messages: [],
+      snapshot: structuredClone.bind(globalThis),
+      popMessage() {},
+      pushMessage: (message) => state.replaceMessage(state.messages.length, message),
+      replaceMessage(at, message) {
+        state.messages = Object.assign([...state.messages], { [at]: message })
+      },
+    }
+    const chat = new PlainChat({ id: 'c', transport, state })
+    onTestFinished(transport.stop)
+    const text = () => textOf(chat.messages)
+    return {
+      chat,
+      transport,
+      text,
+      join: () => transport.join(chat),
+      shows: (all: string) => until(() => text() === all),
+    }
+  }
+  /** Another tab asks, and its answer waits before the period. */
+  async function startAnswer() {
+    site.hold()
+    const other = open()
+    void other.chat.sendMessage({ text: 'Q1' })
+    await other.shows('Q1 A1')
+  }
+  return { ...site, fetch, open, startAnswer }
+}
+
+test('a first load that stalls delays the join by 10 s, and undoes no later question', async () => {
+  const { open } = start()
+  const loads: ((messages: never[]) => void)[] = []
+  const page = open({ load: () => new Promise((resolve) => loads.push(resolve)) })
+  const onJoined = vi.fn()
+  void page.join().then(onJoined)
+  await vi.advanceTimersByTimeAsync(9900)
+  expect(onJoined).not.toHaveBeenCalled()
+  await vi.advanceTimersByTimeAsync(100)
+  await until(() => onJoined.mock.calls.length > 0)
+  await page.chat.sendMessage({ text: 'Q1' })
+  for (const finish of loads) finish([])
+  await vi.advanceTimersByTimeAsync(0)
+  expect([loads.length, page.text()]).toEqual([2, 'Q1 A1.'])
+})
+
+test.each(['before', 'long before', 'after'])(
+  'a call of resumeStream %s the join skips no load',
+  async (when) => {
+    const { open, startAnswer, release } = start()
+    await startAnswer()
+    const page = open()
+    if (when !== 'after') void page.chat.resumeStream()
+    if (when === 'long before') await page.shows('A1')
+    const joined = page.join()
+    if (when === 'after') await page.chat.resumeStream()
+    if (when === 'after') expect(page.chat.status).toBe('ready')
+    await page.shows('Q1 A1')
+    release()
+    await joined
+    expect([page.text(), page.chat.status]).toEqual(['Q1 A1.', 'ready'])
+  },
+)
+
+test.each([true, false])(
+  'a question during the search for a run is read alone (running: %s)',
+  async (isRunning) => {
+    const { open, fetch, startAnswer, hold, release } = start()
+    if (isRunning) await startAnswer()
+    else hold()
+    let deliver: (() => void) | undefined
+    const slowFetch: typeof fetch = async (url, init) => {
+      const response = await fetch(url, init)
+      if (`${url}`.endsWith('/stream')) await new Promise<void>((resolve) => (deliver = resolve))
+      return response
+    }
+    const page = open({ fetch: slowFetch })
+    const joined = page.join()
+    await until(() => deliver !== undefined)
+    const asked = page.chat.sendMessage({ text: 'Q2' })
+    await until(() => page.text().endsWith('Q2 A2'))
+    deliver?.()
+    await joined
+    expect(page.chat.status).toBe('streaming')
+    release()
+    await asked
+    expect(page.text()).toBe(isRunning ? 'Q1 Q2 A2.' : 'Q2 A2.')
+  },
+)
+
+test('a join keeps a question that has failed unsaved, and its error, until the page drops it', async () => {
+  const { open, fetch } = start()
+  await open().chat.sendMessage({ text: 'Q1' })
+  const refuse: typeof fetch = async (url, init) =>
+    init?.method === 'POST' ? new Response('No credit.', { status: 402 }) : fetch(url, init)
+  const page = open({ fetch: refuse })
+  await page.chat.sendMessage({ text: 'Q2' })
+  await page.join()
+  expect([page.text(), page.chat.error?.message]).toEqual(['Q2', 'No credit.'])
+  page.chat.messages = []
+  await page.join()
+  expect(page.text()).toBe('Q1 A1.')
+})
+
+test("a join's refusal becomes the chat's error, and a failed load is printed", async () => {
+  const page = start().open({
+    load: async () => ({}),
+    fetch: async () => new Response('Log in.', { status: 401 }),
+  })
+  await page.join()
+  expect([page.chat.error?.message, `${printed}`]).toEqual(['Log in.', expect.stringContaining('an array')])
+})
+
+test('a join during a response loads nothing, and closing leaves the run alive', async () => {
+  const { open, hold, release, saved, signals } = start()
+  hold()
+  const load = vi.fn(async () => saved())
+  const page = open({ load })
+  const asked = page.chat.sendMessage({ text: 'Q1' })
+  await page.shows('Q1 A1')
+  await page.join()
+  page.transport.close()
+  await asked
+  release()
+  await until(() => textOf(saved()) === 'Q1 A1.')
+  expect([load.mock.calls, signals[0]?.aborted, page.text()]).toEqual([[], false, 'Q1 A1'])
+})
+
+test('it passes on the options of resumingFetch', async () => {
+  const { open, hold, signals } = start()
+  for (const name of ['giveUpMs', 'connectTimeoutMs', 'notFoundGraceMs', 'assumeResumable', 'load'])
+    expect(() => open({ [name]: 'soon' })).toThrow(name)
+  hold()
+  const page = open({ onAbort: 'stop' })
+  void page.chat.sendMessage({ text: 'Q1' })
+  await page.shows('Q1 A1')
+  await page.chat.stop()
+  await until(() => signals[0]?.aborted === true)
+})
+
+test("beginTurn passes on the options of the SDK's conversion and validation", async () => {
+  const validate = (value: unknown) =>
+    typeof value === 'string'
+      ? { success: true as const, value }
+      : { success: false as const, error: new Error('no text') }
+  const { open, prompts, saved } = start({
+    convertDataPart: ({ data }: { data: string }) => ({ type: 'text', text: `Q${data}` }),
+    dataSchemas: { note: ai.jsonSchema({}, { validate }) },
+  })
+  const [valid, invalid] = [open(), open()]
+  await invalid.chat.sendMessage({ parts: [{ type: 'data-note', data: 1 }] })
+  expect([invalid.chat.error, saved()]).toMatchObject([{ statusCode: 400 }, []])
+  await valid.chat.sendMessage({ parts: [{ type: 'data-note', data: '7' }] })
+  expect(prompts).toMatchObject([[{ content: [{ text: 'Q7' }] }]])
+})
