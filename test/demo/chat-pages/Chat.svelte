@@ -1,4 +1,6 @@
 <script>
+// biome-ignore-all lint/correctness/noUnusedVariables: the markup uses them
+// biome-ignore-all lint/correctness/noUnusedImports: likewise
 import { Chat } from '@ai-sdk/svelte'
 import { onMount } from 'svelte'
 import { approvalIn, createTransport, isBusy, options, question, textOf } from './shared.js'

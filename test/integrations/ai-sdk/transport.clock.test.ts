@@ -1,13 +1,12 @@
 import * as ai from 'ai'
-import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
+import { beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { ResumableChatTransport } from '../../../src/integrations/ai-sdk/index.ts'
 import { useConsole } from '../../support/console.ts'
 import { until } from '../../support/until.ts'
 import { chatSite, textOf } from './site.ts'
 
-const printed = useConsole()
 beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] }))
-afterEach(() => void vi.useRealTimers())
+const printed = useConsole()
 
 class PlainChat extends ai.AbstractChat<ai.UIMessage> {}
 
@@ -35,7 +34,7 @@ function start(siteOptions?: object) {
       },
     }
     const chat = new PlainChat({ id: 'c', transport, state })
-    onTestFinished(transport.stop)
+    onTestFinished(transport.close)
     const text = () => textOf(chat.messages)
     return {
       chat,

@@ -106,7 +106,7 @@ export async function beginTurn<Message extends UIMessage = UIMessage>(
     chat = withRequest(saved, sent, request, reservation)
     return chat ?? saved
   })
-  if (!chat) return refusal(409, 'This chat has changed, or is gone. Reload the page.')
+  if (!chat) return refusal(409, 'This chat has moved on, or is gone. Reload the page.')
 
   const history = historyOf(chat, sent, reservation.responseId) as Message[]
   return {
