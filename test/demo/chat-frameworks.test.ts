@@ -125,7 +125,7 @@ describeInBrowser('a chat', () => {
       await shows(tab, 'Q1 A1')
       await click(tab, 'Stop')
       await expect.poll(() => [signals[0]?.aborted, textOf(saved())]).toEqual([true, 'Q1 A1'])
-      await errorOf(page).toBe(tab === page ? '' : 'run_stopped')
+      await errorOf(page).toMatch(tab === page ? /^$/ : /run_stopped/)
       release()
       await ask(tab, 'Q2')
       await shows(tab, 'Q1 A1 Q2 A2.')

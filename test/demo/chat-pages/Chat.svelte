@@ -18,7 +18,7 @@ const id = $derived(approvalIn(chat.messages))
 </script>
 
 <p>{textOf(chat.messages)}</p>
-<output>{chat.error?.code ?? chat.error?.message}</output>
+<output>{chat.error?.message}</output>
 <button type="button" disabled={isJoining || isBusy(chat.status)} onclick={() => chat.sendMessage(question())}>Send</button>
 <button type="button" onclick={transport.stop}>Stop</button>
 <button type="button" disabled={isJoining || !id} onclick={() => chat.addToolApprovalResponse({ id, approved: true })}>Approve</button>

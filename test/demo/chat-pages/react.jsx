@@ -16,7 +16,7 @@ function Chat() {
   return (
     <>
       <p>{textOf(chat.messages)}</p>
-      <output>{chat.error?.code ?? chat.error?.message}</output>
+      <output>{chat.error?.message}</output>
       <button
         type="button"
         disabled={isJoining || isBusy(chat.status)}

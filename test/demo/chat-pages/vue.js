@@ -17,7 +17,7 @@ function setup() {
     const send = () => chat.sendMessage(question())
     return [
       h('p', textOf(chat.messages.value)),
-      h('output', chat.error.value?.code ?? chat.error.value?.message),
+      h('output', chat.error.value?.message),
       h('button', { disabled: isJoining.value || isBusy(chat.status.value), onClick: send }, 'Send'),
       h('button', { onClick: transport.stop }, 'Stop'),
       h('button', { disabled: isJoining.value || !id, onClick: approve }, 'Approve'),

@@ -175,7 +175,7 @@ test("beginTurn passes on the options of the SDK's conversion and validation", a
   })
   const [valid, invalid] = [open(), open()]
   await invalid.chat.sendMessage({ parts: [{ type: 'data-note', data: 1 }] })
-  expect([invalid.chat.error, saved()]).toMatchObject([{ statusCode: 400 }, []])
+  expect([invalid.chat.error, saved()]).toMatchObject([{ code: 'http_error', status: 400 }, []])
   await valid.chat.sendMessage({ parts: [{ type: 'data-note', data: '7' }] })
   expect(prompts).toMatchObject([[{ content: [{ text: 'Q7' }] }]])
 })

@@ -188,12 +188,18 @@ export class ResumableChatTransport<Message extends UIMessage = UIMessage> imple
     const forget = () => void this.#requests.delete(request)
     this.#requests.add(request)
     response.then((chunks) => chunks ?? forget(), forget)
-    const chunks = await response
+    const chunks = await response.catch(throwWithStatus)
     if (!chunks) return null
     const { readable, writable } = new TransformStream<UIMessageChunk, UIMessageChunk>()
     chunks.pipeTo(writable).then(forget, forget)
     return readable
   }
+}
+
+/** The SDK's errors have only `statusCode`. With these fields, a refusal looks the same before a response and during it. */
+function throwWithStatus(error: unknown): never {
+  if (!ai.APICallError.isInstance(error)) throw error
+  throw Object.assign(error, { code: 'http_error', status: error.statusCode })
 }
 
 const questionIds = (messages: UIMessage[]): string[] =>
