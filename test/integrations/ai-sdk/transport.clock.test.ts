@@ -50,6 +50,7 @@ function start(siteOptions?: object) {
     const other = open()
     void other.chat.sendMessage({ text: 'Q1' })
     await other.shows('Q1 A1')
+    return other
   }
   return { ...site, fetch, open, startAnswer }
 }
@@ -137,6 +138,80 @@ test("a join's refusal becomes the chat's error, and a failed load is printed", 
   expect([page.chat.error?.message, `${printed}`]).toEqual(['Log in.', expect.stringContaining('an array')])
 })
 
+test('a slow first load still shows, and closing aborts the loads', async () => {
+  const { open, saved } = start()
+  await open().chat.sendMessage({ text: 'Q1' })
+  const loads: { finish(): void; signal: AbortSignal }[] = []
+  const page = open({
+    load: (_: string, signal: AbortSignal) =>
+      new Promise((resolve) => loads.push({ finish: () => resolve(saved()), signal })),
+  })
+  const joined = page.join()
+  await vi.advanceTimersByTimeAsync(10_000)
+  await joined
+  loads[0]?.finish()
+  await page.shows('Q1 A1.')
+  page.transport.close()
+  expect(loads[1]?.signal.aborted).toBe(true)
+})
+
+test('a join keeps an approval that the page has not sent yet', async () => {
+  const { open, payments } = start()
+  const { chat, join } = open()
+  await chat.sendMessage({ text: 'pay' })
+  const id = chat.lastMessage?.parts.find(ai.isToolUIPart)?.approval?.id as string
+  await chat.addToolApprovalResponse({ id, approved: true })
+  await join()
+  await chat.sendMessage()
+  expect(payments).toEqual([5])
+})
+
+test('a join clears an error only if it was that of a join, or the chat has moved on', async () => {
+  const { open, fetch, startAnswer, release } = start()
+  let isLoggedIn = false
+  const guarded: typeof fetch = async (url, init) =>
+    isLoggedIn ? fetch(url, init) : new Response('', { status: 401 })
+  const page = open({ fetch: guarded })
+  const statuses: string[] = []
+  const join = () => page.join().then(() => statuses.push(page.chat.status))
+  await join()
+  isLoggedIn = true
+  await join()
+  const other = await startAnswer()
+  const joined = join()
+  await page.shows('Q1 A1')
+  await Promise.all([other.transport.stop(), joined])
+  await join()
+  release()
+  await other.chat.sendMessage({ text: 'Q2' })
+  await join()
+  expect(statuses).toEqual(['error', 'ready', 'error', 'error', 'ready'])
+})
+
+test('a join after Stop does not read the stopped run', async () => {
+  const { open, fetch, hold } = start()
+  hold()
+  let deliver: (() => void) | undefined
+  let posts = 0
+  const slowStop: typeof fetch = async (url, init) => {
+    if (init?.method === 'POST' && ++posts === 2) await new Promise<void>((resolve) => (deliver = resolve))
+    return fetch(url, init)
+  }
+  const load = vi.fn(async () => [])
+  const page = open({ fetch: slowStop, load })
+  await page.join()
+  load.mockClear()
+  void page.chat.sendMessage({ text: 'Q1' })
+  await page.shows('Q1 A1')
+  void page.transport.stop()
+  const joined = page.join()
+  await until(() => deliver !== undefined)
+  expect(load).not.toHaveBeenCalled()
+  deliver?.()
+  await joined
+  expect(page.chat.status).toBe('ready')
+})
+
 test('a join during a response loads nothing, and closing leaves the run alive', async () => {
   const { open, hold, release, saved, signals } = start()
   hold()
@@ -171,11 +246,15 @@ test("beginTurn passes on the options of the SDK's conversion and validation", a
       : { success: false as const, error: new Error('no text') }
   const { open, prompts, saved } = start({
     convertDataPart: ({ data }: { data: string }) => ({ type: 'text', text: `Q${data}` }),
+    metadataSchema: ai.jsonSchema(
+      {},
+      { validate: (value) => (value === null ? validate(value) : { success: true, value }) },
+    ),
     dataSchemas: { note: ai.jsonSchema({}, { validate }) },
   })
   const [valid, invalid] = [open(), open()]
   await invalid.chat.sendMessage({ parts: [{ type: 'data-note', data: 1 }] })
   expect([invalid.chat.error, saved()]).toMatchObject([{ code: 'http_error', status: 400 }, []])
-  await valid.chat.sendMessage({ parts: [{ type: 'data-note', data: '7' }] })
+  await valid.chat.sendMessage({ parts: [{ type: 'data-note', data: '7' }], metadata: null })
   expect(prompts).toMatchObject([[{ content: [{ text: 'Q7' }] }]])
 })

@@ -15,6 +15,8 @@ export interface JoinableChat<Message extends UIMessage = UIMessage> {
   sendMessage(message: undefined, options: Pick<ChatRequestOptions, 'metadata'>): Promise<void>
   /** Reads any other run. */
   resumeStream(options: Pick<ChatRequestOptions, 'metadata'>): Promise<void>
+  /** Removes an error that a join has overtaken. */
+  clearError(): void
   /** Stops reading. */
   stop(): Promise<void>
 }

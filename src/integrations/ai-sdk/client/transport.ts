@@ -23,8 +23,8 @@ export interface ResumableChatTransportOptions<Message extends UIMessage = UIMes
    * compares it with the session's user.
    */
   user: string | number | undefined
-  /** Fetches a chat's saved messages, for `join`. */
-  load: (chatId: string) => Promise<Message[]>
+  /** Fetches a chat's saved messages, for `join`. The signal aborts when they are no longer needed. */
+  load: (chatId: string, signal: AbortSignal) => Promise<Message[]>
 }
 
 /** A request of the SDK whose response is being awaited or read. */
@@ -59,6 +59,8 @@ export class ResumableChatTransport<Message extends UIMessage = UIMessage> imple
   readonly #savedKeys = new Set<string>()
   readonly #requests = new Set<OpenRequest>()
   #failedId: string | undefined
+  #hasJoinFailed = false
+  #stopping: Promise<void> | undefined
   #chat: JoinableChat<Message> | undefined
   #join: Join<Message> | undefined
   #joined: Promise<void> = Promise.resolve()
@@ -100,9 +102,10 @@ export class ResumableChatTransport<Message extends UIMessage = UIMessage> imple
     if (open.length > 0) void chat.stop()
     const chatId = idOf(chat)
     const join = new Join(chat, {
-      load: () => this.#loadSaved(chatId),
-      findRun: (abortSignal) => this.#http.reconnectToStream({ chatId, abortSignal }),
+      load: (signal) => this.#loadSaved(chatId, signal),
+      findRun: (signal) => this.#findRun(chatId, signal),
       failedId: this.#failedId,
+      hasJoinFailed: this.#hasJoinFailed,
     })
     this.#join?.cancel()
     this.#join = join
@@ -114,7 +117,8 @@ export class ResumableChatTransport<Message extends UIMessage = UIMessage> imple
   /** Stops the response, on the server too. Call it from the Stop button. Never rejects. */
   readonly stop = (): Promise<void> => {
     this.close()
-    return this.#fetch.stop()
+    this.#stopping = this.#fetch.stop()
+    return this.#stopping
   }
 
   /** Stops reading, and lets the response finish on the server. Call it on unmount. The transport can join again. */
@@ -137,6 +141,7 @@ export class ResumableChatTransport<Message extends UIMessage = UIMessage> imple
     if (this.#chat && hasOvertakenApproval) setMessages(this.#chat, () => messages)
     const last = messages.at(-1)
     this.#failedId = undefined
+    this.#hasJoinFailed = false
     try {
       const chunks = await this.#track(sending, { signal, isOwnResume: false })
       this.#rememberSaved(chatId, messages)
@@ -171,9 +176,22 @@ export class ResumableChatTransport<Message extends UIMessage = UIMessage> imple
     }
   }
 
-  async #loadSaved(chatId: string): Promise<Message[]> {
+  async #findRun(chatId: string, abortSignal: AbortSignal): Promise<Chunks | null> {
+    try {
+      const chunks = await this.#http.reconnectToStream({ chatId, abortSignal })
+      this.#hasJoinFailed = false
+      return chunks
+    } catch (error) {
+      this.#hasJoinFailed ||= !abortSignal.aborted
+      throw error
+    }
+  }
+
+  async #loadSaved(chatId: string, signal: AbortSignal): Promise<Message[]> {
+    // Otherwise the page would join the run that it has just stopped.
+    await this.#stopping
     const load = this.#load
-    const saved = await load(chatId)
+    const saved = await load(chatId, signal)
     if (!Array.isArray(saved)) throw wrongType('the result of load', 'an array', saved)
     this.#rememberSaved(chatId, saved)
     return saved

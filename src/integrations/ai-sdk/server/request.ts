@@ -31,7 +31,14 @@ export async function readMessages(
   { messages, message }: ChatRequest,
   validation: object,
 ): Promise<UIMessage[]> {
-  const parsed = await ai.safeValidateUIMessages({ ...validation, messages: messages ?? [message] })
+  const given = messages ?? [message]
+  // A table's column returns missing metadata as null, which an optional schema refuses.
+  const withoutNull = (one: Partial<UIMessage> | null) =>
+    one?.metadata === null ? { ...one, metadata: undefined } : one
+  const parsed = await ai.safeValidateUIMessages({
+    ...validation,
+    messages: Array.isArray(given) && given.map(withoutNull),
+  })
   if (!parsed.success) return []
   const sent = withDistinctQuestions(parsed.data.filter(isShown))
   try {
