@@ -166,6 +166,46 @@ test('a join keeps an approval that the page has not sent yet', async () => {
   expect(payments).toEqual([5])
 })
 
+test('a join offers an approval again whose request has failed', async () => {
+  const { open } = start()
+  const { chat, join } = open()
+  await chat.sendMessage({ text: 'pay' })
+  const call = () => chat.lastMessage?.parts.find(ai.isToolUIPart)
+  await chat.addToolApprovalResponse({ id: call()?.approval?.id as string, approved: true })
+  await chat.sendMessage(undefined, { headers: { cookie: 'user=bob' } })
+  expect(chat.error).toMatchObject({ status: 401 })
+  await join()
+  expect(call()?.state).toBe('approval-requested')
+})
+
+test('a page that is behind reads a new turn as a new message, although its last has an open call', async () => {
+  const { open, hold, saved } = start()
+  const other = open()
+  await other.chat.sendMessage({ text: 'pay' })
+  const stale = saved()
+  hold()
+  void other.chat.sendMessage({ text: 'Q2' })
+  await other.shows('pay pay. Q2 A2')
+  const page = open({ load: async () => stale })
+  void page.join()
+  await until(() => page.text().endsWith('A2'))
+  expect(page.text()).toBe('pay pay. A2')
+})
+
+test('a join keeps the error of an answer that was lost', async () => {
+  const { open, startAnswer, saved } = start()
+  const other = await startAnswer()
+  const question = saved().slice(0, 1)
+  const page = open({ load: async () => question })
+  const joined = page.join()
+  await page.shows('Q1 A1')
+  const shown = page.chat.messages
+  await Promise.all([other.transport.stop(), joined])
+  page.chat.messages = shown
+  await page.join()
+  expect([page.text(), page.chat.status]).toEqual(['Q1', 'error'])
+})
+
 test('a join clears an error only if it was that of a join, or the chat has moved on', async () => {
   const { open, fetch, startAnswer, release } = start()
   let isLoggedIn = false
@@ -246,15 +286,11 @@ test("beginTurn passes on the options of the SDK's conversion and validation", a
       : { success: false as const, error: new Error('no text') }
   const { open, prompts, saved } = start({
     convertDataPart: ({ data }: { data: string }) => ({ type: 'text', text: `Q${data}` }),
-    metadataSchema: ai.jsonSchema(
-      {},
-      { validate: (value) => (value === null ? validate(value) : { success: true, value }) },
-    ),
     dataSchemas: { note: ai.jsonSchema({}, { validate }) },
   })
   const [valid, invalid] = [open(), open()]
   await invalid.chat.sendMessage({ parts: [{ type: 'data-note', data: 1 }] })
   expect([invalid.chat.error, saved()]).toMatchObject([{ code: 'http_error', status: 400 }, []])
-  await valid.chat.sendMessage({ parts: [{ type: 'data-note', data: '7' }], metadata: null })
+  await valid.chat.sendMessage({ parts: [{ type: 'data-note', data: '7' }] })
   expect(prompts).toMatchObject([[{ content: [{ text: 'Q7' }] }]])
 })

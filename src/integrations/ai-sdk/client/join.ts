@@ -1,10 +1,9 @@
 /* Brings a page up to date: with the saved messages, and with the response that is running, if any. */
 
 import type { UIMessage, UIMessageChunk } from 'ai'
-import * as ai from 'ai'
 import { printUnhandled } from '../../../util/print-unhandled.ts'
 import { settlesWithin } from '../../../util/timer.ts'
-import { contentOf, isShown, type Part, Stage, stageOf } from '../parts.ts'
+import { continues, hasMovedOn, withUnsentProgress } from './compare.ts'
 import { type JoinableChat, setMessages } from './page-chat.ts'
 
 /** How long a load may keep Send disabled. */
@@ -16,7 +15,7 @@ interface JoinSources<Message> {
   load(signal: AbortSignal): Promise<Message[]>
   /** Resolves with null if no response is running. */
   findRun(signal: AbortSignal): Promise<Chunks | null>
-  /** The page's last question, if its request has failed. */
+  /** The page's last message, if its request has failed. */
   readonly failedId: string | undefined
   /** The chat's error is that of the previous join. */
   readonly hasJoinFailed: boolean
@@ -91,58 +90,42 @@ export class Join<Message extends UIMessage> {
     if (this.#isCanceled) return
     const { failedId } = this.#sources
     this.#shown = setMessages(this.#chat, (own) => {
+      const last = own.at(-1)
+      const hasFailed = last !== undefined && last.id === failedId
       // The page has the only copy of this question, and shows why it failed.
-      if (failedId && own.at(-1)?.id === failedId && !saved?.some(({ id }) => id === failedId)) this.cancel()
+      if (hasFailed && last.role === 'user' && !saved?.some(({ id }) => id === failedId)) this.cancel()
       if (!saved || this.#isCanceled) return own
-      const latest = withUnsentProgress(saved, own)
-      this.#hasNews ||= !ai.isDeepEqualData(outlineOf(latest), outlineOf(own))
+      const latest = withUnsentProgress(saved, last, hasFailed)
+      this.#hasNews ||= hasMovedOn(latest, own)
       return latest
     })
   }
 
   /** The SDK hears only of a run or a failure. While it searched, its status would allow a question, and be reset during the answer. */
   async #readRun(): Promise<void> {
-    const run = this.#sources.findRun(this.#controller.signal)
-    const isIdle = await run.then(
-      (chunks) => chunks === null,
-      () => false,
-    )
+    const search = this.#sources
+      .findRun(this.#controller.signal)
+      .then((chunks) => chunks && withResponseId(chunks))
+    const found = await search.catch(() => undefined)
     this.#isSearching = false
     if (this.#isCanceled) return
-    if (isIdle) {
+    if (found === null) {
       if (this.#hasNews || this.#sources.hasJoinFailed) this.#chat.clearError()
       return
     }
-    this.#run = run
+    this.#run = search.then((result) => result?.chunks ?? null)
     this.#isPastFirstLoad = true
     // `resumeStream` would replace the message that the run continues.
-    if (awaitsContinuation(this.#shown)) await this.#chat.sendMessage(undefined, { metadata: this })
+    if (continues(this.#shown, found?.responseId)) await this.#chat.sendMessage(undefined, { metadata: this })
     else await this.#chat.resumeStream({ metadata: this })
   }
 }
 
-/** A page sends its approvals and tool results only once it has all of them, so until then, it has the only copy. */
-function withUnsentProgress<Message extends UIMessage>(saved: Message[], own: Message[]): Message[] {
-  const last = own.at(-1)
-  const calls = new Map(last?.parts.filter(ai.isToolUIPart).map((call) => [call.toolCallId, call]))
-  function newerOf(part: Part): Part {
-    const call = ai.isToolUIPart(part) && calls.get(part.toolCallId)
-    return call && stageOf(call) > stageOf(part) ? call : part
-  }
-  const isLast = ({ id }: Message) => id === last?.id && id === saved.filter(isShown).at(-1)?.id
-  return saved.map((message) =>
-    isLast(message) ? { ...message, parts: message.parts.map(newerOf) } : message,
-  )
-}
-
-/** Changes when the chat moves on, but not with what a store does to its messages. */
-function outlineOf(messages: UIMessage[]): unknown {
-  const last = messages.filter(isShown).at(-1)
-  return last && [last.id, contentOf(last).map(stageOf)]
-}
-
-/** A run continues the last message if that ends with a tool's result, or has a call that is still open. */
-function awaitsContinuation(messages: UIMessage[]): boolean {
-  if (ai.lastAssistantMessageIsCompleteWithToolCalls({ messages })) return true
-  return messages.at(-1)?.parts.some((part) => stageOf(part) !== Stage.finished) === true
+/** Waits for the first chunk, which names the message that the run writes. */
+async function withResponseId(run: Chunks): Promise<{ chunks: Chunks; responseId: string | undefined }> {
+  const [probe, chunks] = run.tee()
+  const reader = probe.getReader()
+  const { value: first } = await reader.read()
+  reader.cancel().catch(() => {})
+  return { chunks, responseId: first?.type === 'start' ? first.messageId : undefined }
 }

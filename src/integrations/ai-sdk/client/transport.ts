@@ -117,7 +117,7 @@ export class ResumableChatTransport<Message extends UIMessage = UIMessage> imple
   /** Stops the response, on the server too. Call it from the Stop button. Never rejects. */
   readonly stop = (): Promise<void> => {
     this.close()
-    this.#stopping = this.#fetch.stop()
+    this.#stopping = Promise.all([this.#stopping, this.#fetch.stop()]).then(() => {})
     return this.#stopping
   }
 
@@ -147,7 +147,7 @@ export class ResumableChatTransport<Message extends UIMessage = UIMessage> imple
       this.#rememberSaved(chatId, messages)
       return chunks as Chunks
     } catch (error) {
-      if (last?.role === 'user' && !signal?.aborted) this.#failedId = last.id
+      if (!signal?.aborted) this.#failedId = last?.id
       throw error
     }
   }

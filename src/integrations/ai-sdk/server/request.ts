@@ -31,14 +31,7 @@ export async function readMessages(
   { messages, message }: ChatRequest,
   validation: object,
 ): Promise<UIMessage[]> {
-  const given = messages ?? [message]
-  // A table's column returns missing metadata as null, which an optional schema refuses.
-  const withoutNull = (one: Partial<UIMessage> | null) =>
-    one?.metadata === null ? { ...one, metadata: undefined } : one
-  const parsed = await ai.safeValidateUIMessages({
-    ...validation,
-    messages: Array.isArray(given) && given.map(withoutNull),
-  })
+  const parsed = await ai.safeValidateUIMessages({ ...validation, messages: messages ?? [message] })
   if (!parsed.success) return []
   const sent = withDistinctQuestions(parsed.data.filter(isShown))
   try {
