@@ -129,7 +129,10 @@ class ClientHttpConnection implements Connection {
     // By the time of a refusal, another stream may have replaced this one.
     const stream = session === undefined ? undefined : this.#sessions.get(session)
     let isRetry = false
+    const isRecovering = this.#settings.recovery.watch()
     const mayRetry = (error: unknown) => {
+      // While the streams stand, the page has not slept, so this is a logout.
+      if (isHttpError(error) && error.status === 401 && !isRecovering()) return false
       isRetry = true
       this.delayCount++
       delivery.mayHaveArrived ||= !wasNeverSent(error) && !wasNotProcessed(error)
