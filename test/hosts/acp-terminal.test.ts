@@ -42,7 +42,7 @@ async function openReactPage(app: GuidePage, sessionId: string | null) {
     const props = { cwd: ${JSON.stringify(app.cwd)}, sessionId: location.hash.slice(1) || null }
     const root = createRoot(document.querySelector('main'))
     window.render = (mode, change) =>
-      root.render(<StrictMode><Activity mode={mode}><Chat {...Object.assign(props, change)} key={props.cwd} /></Activity></StrictMode>)
+      root.render(<StrictMode><Activity mode={mode}><Chat {...Object.assign(props, change)} /></Activity></StrictMode>)
     render('visible')`
   const folder = join(app.recipe, '../public')
   await build({
@@ -148,10 +148,7 @@ describeGuidePage('React', (start) => {
     await page.getByText('endless1').waitFor()
     await hideAndShow()
     await eventually(status).toBe(`${sessionId}: live, running`)
-    expect([await textsOf(page), await page.inputValue('textarea')]).toEqual([
-      ['say endless', 'endless1'],
-      '',
-    ])
+    expect([await textsOf(page), await page.inputValue('input')]).toEqual([['say endless', 'endless1'], ''])
     await page.evaluate(`render('visible', ${JSON.stringify({ cwd: app.recipe })})`)
     await eventually(status).toContain('live, idle')
     await ask('write say moved')
@@ -168,7 +165,7 @@ describeGuidePage('React', (start) => {
     await ask('say later')
     await eventually(() => textsOf(page, '.waiting')).toEqual(['say later (waiting)'])
     await hideAndShow()
-    await eventually(() => page.inputValue('textarea')).toBe('say later')
+    await eventually(() => page.inputValue('input')).toBe('say later')
   })
 
   test('shows a prompt that waits for a turn, keeps it across a reload, and runs it once', async () => {
@@ -183,7 +180,7 @@ describeGuidePage('React', (start) => {
     await page.reload()
     await page.getByRole('button', { name: 'Allow' }).waitFor()
     await eventually(() => page.textContent('[role=status]')).toContain('live, running')
-    expect([await input.inputValue(), await button.isDisabled()]).toEqual(['say next\nand more', true])
+    expect([await input.inputValue(), await button.isDisabled()]).toEqual(['say next and more', true])
     await page.getByRole('button', { name: 'Allow' }).click()
     await page.getByText('next3').waitFor()
     expect([await input.inputValue(), await textsOf(page, '.user')]).toEqual([
@@ -236,7 +233,7 @@ describeGuidePage('React', (start) => {
     app.goOffline()
     app.goOnline()
     await eventually(status).toMatch(/closed, .*401/)
-    expect([await page.inputValue('textarea'), await page.textContent('[role=alert]')]).toEqual(['', ''])
+    expect([await page.inputValue('input'), await page.textContent('[role=alert]')]).toEqual(['', ''])
   })
 
   test('attaches to its conversation again after the session has closed', async () => {

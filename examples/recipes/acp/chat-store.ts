@@ -173,7 +173,7 @@ export function createChat(cwd: string, sessionId: string | null, url = '/acp') 
   }
 }
 
-const joined = (...texts: string[]) => texts.filter(Boolean).join('\n')
+const joined = (...texts: string[]) => texts.filter(Boolean).join(' ')
 
 function fold(entries: Entry[], update: SessionUpdate, isHistory: boolean): Entry[] {
   const { sessionUpdate: kind } = update
