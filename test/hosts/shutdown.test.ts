@@ -221,7 +221,7 @@ describeHost('a shutdown', () => {
       const chat = resumable(respond, { open: (id) => openBus(id) })
       const server = createServer(toNodeHandler(chat)).listen(3000)`
       const drain = printedWith('guides/resumable-responses.md', 'chat.drain(').match(/^await .*/m)?.[0]
-      const code = [BUS, app, replaced(SHUT_DOWN, /^ *await closed/m, `${drain}\n$&`)]
+      const code = [BUS, app, replaced(SHUT_DOWN, /^ *await Promise.all\(\[closed/m, `${drain}\n$&`)]
       const run = (url: string, name: string) =>
         openStream(`${url}/${name}`, { method: 'POST', headers: { 'idempotency-key': name.repeat(4) } })
       const server = await start(backend, code)
