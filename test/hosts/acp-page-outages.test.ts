@@ -67,7 +67,8 @@ describeGuidePage('outages', (startPage) => {
 
   test("a prompt whose turn has failed is given back with the agent's error", async () => {
     const tab = await playOffline(await start(1), { error: 'Out of credit' })
-    expect(await formOf(tab)).toEqual({ input: 'play', problem: 'Out of credit' })
+    expect(await formOf(tab)).toEqual({ input: 'play', problem: '' })
+    await statusOf(tab).toContain('The last turn failed: Out of credit')
   })
 
   test.each([1, 2])('in version %i, a repeated prompt that never arrived is given back', async (version) => {
