@@ -10,7 +10,7 @@ describeWithDatabases('PostgreSQL', (databases) => {
     return (options) => node(url, options)
   }
   describeBursts('pg', start)
-  describeStateBursts('pg', start)
+  describeStateBursts('pg', start, { deletionStep: 16 })
 })
 
 describeOnPostgres('PostgreSQL behind a slow link', () => {
