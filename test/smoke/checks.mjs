@@ -40,8 +40,8 @@ function startAgent(t, [command, ...args]) {
 
 test('the entry points have the same exports in ESM and CommonJS', LIMIT, async () => {
   for (const entry of Object.keys(require('resumable-bus/package.json').exports)) {
-    // `testing` needs its peer dependency.
-    if (entry === './package.json' || entry === './testing') continue
+    // `testing` and `ai-sdk` need their peer dependencies.
+    if (['./package.json', './testing', './ai-sdk'].includes(entry)) continue
     const name = `resumable-bus${entry.slice(1)}`
     assert.deepEqual(Object.keys(require(name)).sort(), Object.keys(await import(name)), name)
   }
