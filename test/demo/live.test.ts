@@ -223,7 +223,9 @@ describeInBrowser('the live page', () => {
 
       const { bus } = await pages.demo.stats()
       const { announced, received, missing } = await page.native.counters()
-      expect(announced).toBe(bus.earliestAvailableId - 2 - 10)
+      // The page returns as soon as the ring has passed it, which can be between two commits of the last burst.
+      expect(announced).toBeGreaterThan(0)
+      expect(announced).toBeLessThanOrEqual(bus.earliestAvailableId - 2 - 10)
       expect(received + announced).toBe(bus.lastEventId)
       expect(missing).toBe(0)
       expect(await page.native.happened('state_resync_required').textContent()).toContain(
