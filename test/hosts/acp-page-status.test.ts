@@ -61,7 +61,23 @@ describeGuidePage('status', (start) => {
       expect(await tab.locator('output').textContent()).toBe('')
       await tab.reload()
       await statusOf(tab).toContain('Your login has ended.')
+      await inputOf(tab).toBe('')
+      await app.logIn('ada')
+      await tab.reload()
       await inputOf(tab).toBe('say second')
+    })
+
+    test("the tab's next user does not see a draft", async () => {
+      const { app, tab } = await afterOneTurn()
+      const address = tab.url()
+      await tab.getByLabel('Prompt').fill('secret')
+      await app.logIn('bob')
+      await tab.reload()
+      await tab.getByLabel('Mode').waitFor()
+      expect(await tab.getByLabel('Prompt').inputValue()).toBe('')
+      await app.logIn('ada')
+      await tab.goto(address)
+      await inputOf(tab).toBe('secret')
     })
 
     test('a prompt that waits for the network is visible until the conversation has it', async () => {
@@ -103,7 +119,11 @@ describeGuidePage('status', (start) => {
 
     test('a draft outlasts a conversation that is gone', async () => {
       const { app, tab } = await afterOneTurn()
-      await tab.evaluate(() => sessionStorage.setItem('draft other', '{ "draft": "unsent", "prompts": [] }'))
+      await tab.getByLabel('Prompt').fill('unsent')
+      await tab.evaluate(() => {
+        const key = Object.keys(sessionStorage).find((name) => name.startsWith('draft')) as string
+        sessionStorage.setItem(key.replace(/\S+$/, 'other'), sessionStorage[key])
+      })
       await tab.goto(`${app.url}?session=other`)
       await statusOf(tab).toContain('cannot find it')
       await tab.getByLabel('Mode').waitFor()

@@ -189,6 +189,21 @@ describeGuidePage('React', (start) => {
     ])
   })
 
+  test.each(['reloads', 'reconnects'])("hides a draft from the tab's next user, who %s", async (way) => {
+    const { app, page, status, sessionId, ask, hideAndShow } = await openChat()
+    await ask('say first')
+    await eventually(status).toContain('end_turn')
+    await page.getByRole('textbox').fill('secret')
+    await page.evaluate(`location.hash = ${JSON.stringify(sessionId)}`)
+    await app.logIn('bob')
+    await (way === 'reloads' ? page.reload() : hideAndShow())
+    await eventually(status).toMatch(/live|gone/)
+    await eventually(() => page.inputValue('input')).toBe('')
+    await app.logIn('ada')
+    await page.reload()
+    await eventually(() => page.inputValue('input')).toBe('secret')
+  })
+
   test('works without storage', async () => {
     const app = await start(1)
     await app.context.addInitScript(

@@ -30,7 +30,8 @@ export function createChat(cwd: string, sessionId: string | null, url = '/acp') 
   const listeners = new Set<() => void>()
   let session: AttachedSession<unknown> | undefined
   let prompts: Prompt[] = []
-  let storageKey = `chat ${sessionId ?? ''}`
+  let owner: string | undefined
+  let storageKey: string | undefined
   let chat = {
     state: undefined as AttachedState | undefined,
     entries: [] as Entry[],
@@ -70,25 +71,43 @@ export function createChat(cwd: string, sessionId: string | null, url = '/acp') 
     return draft
   }
 
+  function follow(state: AttachedState) {
+    // The tab may have had another user, so saved text appears only once the bridge has named this one.
+    const isNewOwner = state.owner !== undefined && state.owner !== owner
+    if (isNewOwner && owner !== undefined) {
+      storageKey = undefined // the draft stays saved for its user
+      prompts = []
+      update({ draft: '' })
+    }
+    if (isNewOwner) owner = state.owner
+    if (isNewOwner || state.sessionId) moveTo(state.sessionId ?? '')
+    update({ state })
+  }
+
+  /** Saves under a new key from now on, and adds the text that was saved under it. */
+  function moveTo(conversation: string) {
+    const previous = storageKey
+    storageKey = `chat ${owner ?? ''} ${conversation}`
+    if (storageKey === previous) return
+    try {
+      if (previous) sessionStorage.removeItem(previous)
+      const saved = JSON.parse(sessionStorage.getItem(storageKey) ?? '{ "draft": "", "prompts": [] }')
+      prompts = [...saved.prompts, ...prompts]
+      update({ draft: joined(saved.draft, chat.draft) })
+    } catch {
+      // The browser blocks the storage.
+    }
+  }
+
   function save() {
+    if (!storageKey) return
     const draft = joined(...chat.waiting, chat.draft)
     const returned = prompts.map((prompt) => ({ ...prompt, isReturned: true }))
     try {
       sessionStorage.removeItem(storageKey)
-      if (chat.state?.sessionId) storageKey = `chat ${chat.state.sessionId}`
       if (draft) sessionStorage.setItem(storageKey, JSON.stringify({ draft, prompts: returned }))
     } catch {
       // A full or blocked storage must not keep the user from sending.
-    }
-  }
-
-  function restore() {
-    try {
-      const saved = JSON.parse(sessionStorage.getItem(storageKey) ?? '{ "draft": "", "prompts": [] }')
-      prompts = saved.prompts
-      update({ draft: saved.draft })
-    } catch {
-      // The browser blocks the storage.
     }
   }
 
@@ -110,7 +129,7 @@ export function createChat(cwd: string, sessionId: string | null, url = '/acp') 
   }
 
   function connect() {
-    if (!session) restore()
+    if (!session) moveTo(sessionId ?? '')
     // Agents store no empty conversation, so there is none to return to.
     if (chat.entries.length > 0) sessionId = chat.state?.sessionId ?? null
     const app = client()
@@ -128,7 +147,7 @@ export function createChat(cwd: string, sessionId: string | null, url = '/acp') 
       sessionId,
       // After a reconnect, the conversation stays visible until its history arrives.
       onReset: () => resets++ > 0 && update({ entries: [] }),
-      onChange: (state) => update({ state }),
+      onChange: follow,
     })
   }
 
@@ -164,7 +183,7 @@ export function createChat(cwd: string, sessionId: string | null, url = '/acp') 
     stop: () => session?.stop(),
     /** Continues after the status `failed`, `moved`, `gone` or `closed`. */
     open: () => (session?.state.status === 'closed' ? connect() : void session?.open()),
-    /** Call this at logout, or the tab's next user sees the draft. */
+    /** Call this at logout. It disconnects, and deletes the draft. */
     logOut() {
       prompts = []
       session?.close()

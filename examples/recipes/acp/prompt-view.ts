@@ -23,30 +23,27 @@ const waiting = new Map<Prompt, HTMLElement>()
 let restored: Prompt[] = []
 /** In `storage`. Undefined after a logout. */
 let key: string | undefined
-let isLive = false
-let isIdle = false
 let lastState: AttachedState | undefined
 /** A notice has named an error of the conversation since the last prompt was sent. */
 let hasNotice = false
 
-const keyOf = (sessionId = '') => `draft ${sessionId}`
+const keyOf = (owner = '', sessionId = '') => `draft ${owner} ${sessionId}`
+const isLive = () => lastState?.status === 'live'
+const isIdle = () => isLive() && lastState?.turn.state !== 'running'
 const joined = (...texts: string[]) => texts.filter(Boolean).join('\n')
 const textOf = (prompts: Prompt[]) => joined(...prompts.map(({ text }) => text))
 const hasArrived = ({ text, copies = Infinity }: Prompt) => countPrompts(text) >= copies
 
 export function offerForm(sessionId: string | undefined, ask: (text: string) => Promise<unknown>) {
-  key = keyOf(sessionId)
-  const { draft, prompts }: Saved = JSON.parse(storage.getItem(key) ?? '{ "draft": "", "prompts": [] }')
-  restored = prompts
-  input.value = joined(textOf(restored), draft)
+  moveTo(keyOf(undefined, sessionId))
   refreshPrompts()
 
   form.onsubmit = async (event) => {
     event.preventDefault()
     // The bridge may still have a restored prompt, waiting for the running turn.
-    const prompt = { text: isIdle ? input.value : typedText() }
+    const prompt = { text: isIdle() ? input.value : typedText() }
     if (!prompt.text.trim()) return
-    if (isIdle) restored = []
+    if (isIdle()) restored = []
     const entry = add(waitingList, 'p', { className: 'waiting', textContent: prompt.text })
     add(entry, 'small', { textContent: 'Waiting…' })
     waiting.set(prompt, entry)
@@ -83,21 +80,30 @@ input.onkeydown = (event) => {
 }
 
 export function followState(state: AttachedState) {
-  const { sessionId, status, turn, error } = state
+  const { owner, sessionId, error } = state
+  // The tab may have had another user, so saved text appears only once the bridge has named this one.
+  if (key && (sessionId || owner !== lastState?.owner)) moveTo(keyOf(owner, sessionId))
   lastState = state
   hasNotice ||= error !== undefined
-  isLive = status === 'live'
-  isIdle = isLive && turn.state !== 'running'
-  if (key && sessionId && key !== keyOf(sessionId)) {
-    storage.removeItem(key)
-    key = keyOf(sessionId)
-  }
   refreshPrompts()
+}
+
+/** Adds the text that was saved under the new key. */
+function moveTo(newKey: string) {
+  if (newKey === key) return
+  if (key) storage.removeItem(key)
+  key = newKey
+  const saved = storage.getItem(key)
+  if (!saved) return
+  const { draft, prompts }: Saved = JSON.parse(saved)
+  const typed = typedText()
+  restored = [...prompts, ...restored]
+  input.value = joined(textOf(restored), draft, typed)
 }
 
 /** Call this when the user's messages have changed. */
 export function refreshPrompts() {
-  if (!isLive) return save()
+  if (!isLive()) return save()
   const earlier = new Map<string, number>()
   for (const prompt of waiting.keys()) {
     prompt.copies ??= (earlier.get(prompt.text) ?? countPrompts(prompt.text)) + 1

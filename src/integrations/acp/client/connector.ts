@@ -74,6 +74,12 @@ export class Connector {
     return negotiatedVersion(this.#initializeResult)
   }
 
+  /** The bridge's digest of the user ID, once connected. */
+  get owner(): string | undefined {
+    const owner = termsIn(this.#initializeResult)?.owner
+    return typeof owner === 'string' ? owner : undefined
+  }
+
   /** The method that opens a stored session, preferably without its history. Undefined if the agent stores none. */
   get reopenMethod(): string | undefined {
     return (['session/resume', 'session/load'] as const).find((method) =>
@@ -118,7 +124,7 @@ export class Connector {
       ...termsIn(params),
       connection: this.#saved.connection,
       client: this.#clientName,
-      owner: termsIn(this.#initializeResult)?.owner,
+      owner: this.owner,
       reopens: true,
       ...(this.#connection && !this.#listener.isUserWaiting() && { reconnect: true }),
     }
