@@ -129,6 +129,40 @@ test('a join keeps a question that has failed unsaved, and its error, until the 
   expect(page.text()).toBe('Q1 A1.')
 })
 
+test('a join between Stop and its save keeps the partial answer', async () => {
+  const { open, hold, saved } = start()
+  let lagging: ai.UIMessage[] | undefined
+  const page = open({ load: async () => lagging ?? saved() })
+  await page.join()
+  hold()
+  void page.chat.sendMessage({ text: 'Q1' })
+  await page.shows('Q1 A1')
+  lagging = saved()
+  await page.transport.stop()
+  await page.join()
+  expect(page.text()).toBe('Q1 A1')
+  lagging = []
+  await page.join()
+  expect(page.text()).toBe('')
+})
+
+test('a join that replaces another clears the error which that one found outdated', async () => {
+  const { open, fetch } = start()
+  let searches = 0
+  const unreliable: typeof fetch = async (url, init) => {
+    if (init?.method === 'POST') return new Response('No credit.', { status: 402 })
+    return ++searches === 1 ? new Promise(() => {}) : fetch(url, init)
+  }
+  const page = open({ fetch: unreliable })
+  await page.chat.sendMessage({ text: 'Q1' })
+  page.chat.messages = []
+  await open().chat.sendMessage({ text: 'Q2' })
+  void page.join()
+  await until(() => searches === 1)
+  await page.join()
+  expect([page.text(), page.chat.error]).toEqual(['Q2 A2.', undefined])
+})
+
 test("a join's refusal becomes the chat's error, and a failed load is printed", async () => {
   const page = start().open({
     load: async () => ({}),

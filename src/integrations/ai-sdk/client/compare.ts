@@ -2,7 +2,7 @@
 
 import type { UIMessage } from 'ai'
 import * as ai from 'ai'
-import { contentOf, isAnswered, isShown, type Part, Stage, stageOf } from '../parts.ts'
+import { contentOf, isAnswered, isOpen, isShown, type Part, stageOf } from '../parts.ts'
 
 const lastShownOf = (messages: UIMessage[]): UIMessage | undefined => messages.filter(isShown).at(-1)
 
@@ -26,6 +26,12 @@ export function withUnsentProgress<Message extends UIMessage>(
   )
 }
 
+/** Whether the saved chat ends at the question that the page's last response answers. */
+export function lacksLastResponse(saved: UIMessage[], own: UIMessage[]): boolean {
+  const [question, response] = own.slice(-2)
+  return response?.role === 'assistant' && question?.id === lastShownOf(saved)?.id
+}
+
 /** Ignores what a store does to messages. A saved chat that lacks the page's last response has not moved on. */
 export function hasMovedOn(saved: UIMessage[], own: UIMessage[]): boolean {
   const [latest, last] = [lastShownOf(saved), lastShownOf(own)]
@@ -37,6 +43,6 @@ export function hasMovedOn(saved: UIMessage[], own: UIMessage[]): boolean {
 export function continues(messages: UIMessage[], responseId: string | undefined): boolean {
   const last = messages.at(-1)
   if (responseId) return responseId === last?.id
-  const hasOpenCall = last?.parts.some((part) => stageOf(part) !== Stage.finished) === true
+  const hasOpenCall = last?.parts.some(isOpen) === true
   return hasOpenCall || ai.lastAssistantMessageIsCompleteWithToolCalls({ messages })
 }

@@ -3,7 +3,7 @@
 import type { UIMessage, UIMessageChunk } from 'ai'
 import { printUnhandled } from '../../../util/print-unhandled.ts'
 import { settlesWithin } from '../../../util/timer.ts'
-import { continues, hasMovedOn, withUnsentProgress } from './compare.ts'
+import { continues, hasMovedOn, lacksLastResponse, withUnsentProgress } from './compare.ts'
 import { type JoinableChat, setMessages } from './page-chat.ts'
 
 /** How long a load may keep Send disabled. */
@@ -17,8 +17,10 @@ interface JoinSources<Message> {
   findRun(signal: AbortSignal): Promise<Chunks | null>
   /** The page's last message, if its request has failed. */
   readonly failedId: string | undefined
-  /** The chat's error is that of the previous join. */
-  readonly hasJoinFailed: boolean
+  /** The chat's error is that of the previous join, or that join has found it to be outdated. */
+  readonly isErrorOutdated: boolean
+  /** The page has stopped its last response, which the server saves a little later. */
+  readonly hasStopped: boolean
 }
 
 /** One call of `join`. It is the metadata of the request that reads its run, which `sendAutomaticallyWhen` repeats in its own. */
@@ -31,7 +33,6 @@ export class Join<Message extends UIMessage> {
   /** The page has newer messages than a late first load would bring. */
   #isPastFirstLoad = false
   #shown: Message[] = []
-  /** A load has shown that the chat has moved on, so an error of the page is outdated. */
   #hasNews = false
 
   constructor(chat: JoinableChat<Message>, sources: JoinSources<Message>) {
@@ -42,6 +43,11 @@ export class Join<Message extends UIMessage> {
   /** It has yet to find out whether a response is running. */
   get isSearching(): boolean {
     return this.#isSearching && !this.#isCanceled
+  }
+
+  /** A load has shown that the chat has moved on, so an error of the page is outdated, and this join has yet to clear it. */
+  get isAboutToClearError(): boolean {
+    return this.isSearching && (this.#hasNews || this.#sources.isErrorOutdated)
   }
 
   get #isCanceled(): boolean {
@@ -88,13 +94,14 @@ export class Join<Message extends UIMessage> {
   /** Without `saved`, the page keeps its own messages. */
   #show(saved: Message[] | undefined): void {
     if (this.#isCanceled) return
-    const { failedId } = this.#sources
+    const { failedId, hasStopped } = this.#sources
     this.#shown = setMessages(this.#chat, (own) => {
       const last = own.at(-1)
       const hasFailed = last !== undefined && last.id === failedId
       // The page has the only copy of this question, and shows why it failed.
       if (hasFailed && last.role === 'user' && !saved?.some(({ id }) => id === failedId)) this.cancel()
       if (!saved || this.#isCanceled) return own
+      if (hasStopped && lacksLastResponse(saved, own)) return own
       const latest = withUnsentProgress(saved, last, hasFailed)
       this.#hasNews ||= hasMovedOn(latest, own)
       return latest
@@ -110,7 +117,7 @@ export class Join<Message extends UIMessage> {
     this.#isSearching = false
     if (this.#isCanceled) return
     if (found === null) {
-      if (this.#hasNews || this.#sources.hasJoinFailed) this.#chat.clearError()
+      if (this.#hasNews || this.#sources.isErrorOutdated) this.#chat.clearError()
       return
     }
     this.#run = search.then((result) => result?.chunks ?? null)

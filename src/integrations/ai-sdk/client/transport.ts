@@ -60,6 +60,7 @@ export class ResumableChatTransport<Message extends UIMessage = UIMessage> imple
   readonly #requests = new Set<OpenRequest>()
   #failedId: string | undefined
   #hasJoinFailed = false
+  #hasStopped = false
   #stopping: Promise<void> | undefined
   #chat: JoinableChat<Message> | undefined
   #join: Join<Message> | undefined
@@ -105,7 +106,8 @@ export class ResumableChatTransport<Message extends UIMessage = UIMessage> imple
       load: (signal) => this.#loadSaved(chatId, signal),
       findRun: (signal) => this.#findRun(chatId, signal),
       failedId: this.#failedId,
-      hasJoinFailed: this.#hasJoinFailed,
+      isErrorOutdated: this.#hasJoinFailed || this.#join?.isAboutToClearError === true,
+      hasStopped: this.#hasStopped,
     })
     this.#join?.cancel()
     this.#join = join
@@ -117,6 +119,7 @@ export class ResumableChatTransport<Message extends UIMessage = UIMessage> imple
   /** Stops the response, on the server too. Call it from the Stop button. Never rejects. */
   readonly stop = (): Promise<void> => {
     this.close()
+    this.#hasStopped = true
     this.#stopping = Promise.all([this.#stopping, this.#fetch.stop()]).then(() => {})
     return this.#stopping
   }
@@ -141,6 +144,7 @@ export class ResumableChatTransport<Message extends UIMessage = UIMessage> imple
     if (this.#chat && hasOvertakenApproval) setMessages(this.#chat, () => messages)
     const last = messages.at(-1)
     this.#failedId = undefined
+    this.#hasStopped = false
     this.#hasJoinFailed = false
     try {
       const chunks = await this.#track(sending, { signal, isOwnResume: false })

@@ -2,9 +2,7 @@
 
 import type { UIMessage } from 'ai'
 import * as ai from 'ai'
-import { INTERRUPTED, isAnswered, type Part, Stage, stageOf, type ToolCall } from '../parts.ts'
-
-const isOpen = (part: Part): part is ToolCall => stageOf(part) !== Stage.finished
+import { INTERRUPTED, isAnswered, isOpen, type Part, Stage, stageOf, type ToolCall } from '../parts.ts'
 
 /**
  * A page can only answer a saved request for approval, without changing its input. Its other unfinished calls never reach the model.
