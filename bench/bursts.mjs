@@ -45,7 +45,7 @@ export default BACKENDS.flatMap(({ section, start, bus, bare }) =>
     const title = `Unawaited burst of ${count.toLocaleString('en')} events${spread}${roundTripMs ? `, ${roundTripMs} ms round trip` : ''}`
     return {
       section,
-      sampling: { rounds: 1, warmups: 1, samples: 3 },
+      sampling: { rounds: 1, warmups: 1, samples: 5 },
       execArgv: ['--expose-gc'],
       options: { count, rooms, roundTripMs, startServer: start },
       prepare,

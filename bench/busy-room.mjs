@@ -8,18 +8,21 @@ import { EventBus } from '../dist/index.js'
 import { serveChannels, serveSse, toNodeHandler } from '../dist/node.js'
 import { createPostgresBus } from '../dist/postgres.js'
 import { createRedisBus } from '../dist/redis.js'
+import { createSqliteBus } from '../dist/sqlite.js'
 import { sseResponse } from '../dist/web.js'
 import { startBun } from './harness/bun-server.mjs'
 import { startNchan } from './harness/nchan-server.mjs'
 import { startPrivatePostgres } from './harness/postgres-server.mjs'
-import { STEP_SECONDS, startLoad, UNPACED } from './harness/room-load.mjs'
+import { MANY_USERS, STEP_SECONDS, startLoad, UNPACED } from './harness/room-load.mjs'
 import { nodeServer } from './harness/room-server.mjs'
-import { peakResidentMb, retainedMemory } from './harness/tools.mjs'
+import { peakResidentMb, retainedMemory, temporaryDatabase } from './harness/tools.mjs'
 
 /** Offered events per second. */
 const QUIET = 20
 const BUSY = 500
-const RATES = [QUIET, 100, BUSY, 2000]
+const HECTIC = 2000
+const RATES = [QUIET, 100, BUSY, HECTIC]
+const BACKEND_RATES = [QUIET, BUSY, HECTIC]
 const OVERLOAD_SECONDS = 60
 const RING_SIZE = 8000
 
@@ -32,19 +35,30 @@ const peers = [
   { name: '`ws` (cannot replay)', start: nodeServer(withWs), protocol: 'ws' },
   { name: 'Socket.IO', start: nodeServer(withSocketIo), protocol: 'socket.io' },
 ]
-const siblings = [
-  { name: '`serveSse` with `user`', start: nodeServer(() => withUsers(new EventBus())) },
-  { name: '`serveChannels`', start: nodeServer(overChannels), protocol: 'channels' },
-  { name: '`sseResponse` in Hono', start: nodeServer(() => inHono(withHonosServer)) },
-  { name: '`sseResponse` in Hono under `toNodeHandler`', start: nodeServer(() => inHono(toNodeHandler)) },
-  { name: '`serveSse` through Redis', start: nodeServer(throughRedis) },
-  { name: '`serveSse` through PostgreSQL', start: nodeServer(() => throughPostgres(roomOf)) },
-].map((contender) => ({ ...contender, rates: [BUSY] }))
-const realistic = {
-  name: '`serveSse` with `user` through PostgreSQL',
-  start: nodeServer(() => throughPostgres(withUsers)),
-  rates: [QUIET],
+const withUser = {
+  name: '`serveSse` with `user`',
+  start: nodeServer(() => withUsers(new EventBus())),
+  rates: BACKEND_RATES,
 }
+const siblings = [
+  withUser,
+  { name: '`serveChannels`', start: nodeServer(overChannels), protocol: 'channels', rates: [BUSY] },
+  { name: '`sseResponse` in Hono', start: nodeServer(() => inHono(withHonosServer)), rates: [BUSY] },
+  {
+    name: '`sseResponse` in Hono under `toNodeHandler`',
+    start: nodeServer(() => inHono(toNodeHandler)),
+    rates: [BUSY],
+  },
+]
+// Users who each wait for their last publish would measure the latency of a commit, and not what the server can carry.
+const backends = Object.entries({ SQLite: openSqlite, Redis: openRedis, PostgreSQL: openPostgres }).map(
+  ([backend, open]) => ({
+    name: `\`serveSse\` with \`user\` on ${backend}`,
+    start: nodeServer(async () => withUsers(await open())),
+    rates: BACKEND_RATES,
+    isPacedOnly: true,
+  }),
+)
 
 const throughput = { unit: 'events/s', higherIsBetter: true, pick: (steps) => steps[UNPACED].perSecond }
 const bystander = { unit: 'ms', pick: (steps) => steps[BUSY].unrelatedMs }
@@ -54,7 +68,7 @@ const latencyAt = (rate) => ({ unit: 'ms', pick: (steps) => steps[rate].p99Ms })
 export default [
   {
     section: 'Busy room',
-    sampling: { rounds: 1, warmups: 0, samples: 3 },
+    sampling: { rounds: 1, warmups: 0, samples: 5 },
     options: { clients: 1000, rates: RATES },
     needsRedis: true,
     prepare,
@@ -82,15 +96,25 @@ export default [
           { title: '… an unrelated request meanwhile', ...bystander },
         ].map((row) => ({ ...row, subject, baselines: [bus] })),
       ),
-      ...[
-        { title: `${realistic.name}, 1,000 clients, throughput`, ...throughput },
-        { title: `… p99 latency at ${QUIET} events/s`, ...latencyAt(QUIET) },
-      ].map((row) => ({ ...row, subject: realistic, baselines: [bus] })),
+      ...backends.flatMap((subject) =>
+        [
+          {
+            title: `${subject.name}, 1,000 clients, delivered of 2,000 offered`,
+            ...throughput,
+            pick: (steps) => steps[HECTIC].perSecond,
+          },
+          { title: '… CPU of Node.js per event meanwhile', unit: 'µs', pick: (steps) => steps[HECTIC].cpuUs },
+          ...BACKEND_RATES.map((rate) => ({
+            title: `… p99 latency at ${rate.toLocaleString('en')} events/s`,
+            ...latencyAt(rate),
+          })),
+        ].map((row) => ({ ...row, subject, baselines: [withUser] })),
+      ),
     ],
   },
   {
     section: 'Busy room',
-    sampling: { rounds: 1, warmups: 0, samples: 2 },
+    sampling: { rounds: 1, warmups: 0, samples: 5 },
     options: { clients: 10_000, rates: [] },
     prepare,
     rows: [
@@ -121,15 +145,19 @@ export default [
   },
 ]
 
-async function prepare({ start, clients, protocol, rates, isQuick }) {
-  const { port } = await start({ clients })
-  const offer = await startLoad({ port, clients, protocol })
+async function prepare({ start, clients, protocol, rates, isPacedOnly, isQuick }) {
+  const { port, cpuUs } = await start({ clients })
+  const offer = await startLoad({ port, clients, protocol, pacedUsers: MANY_USERS })
   const seconds = isQuick ? 0.2 : STEP_SECONDS
   if (!isQuick) await offer({ rate: UNPACED, seconds })
   return {
     async sample() {
       const steps = {}
-      for (const rate of [...rates, UNPACED]) steps[rate] = await offer({ rate, seconds })
+      for (const rate of isPacedOnly ? rates : [...rates, UNPACED]) {
+        const before = cpuUs?.()
+        const step = await offer({ rate, seconds })
+        steps[rate] = { ...step, cpuUs: (cpuUs?.() - before) / step.events }
+      }
       return steps
     },
   }
@@ -188,18 +216,21 @@ async function withHonosServer(fetch) {
   return (await import('@hono/node-server')).getRequestListener(fetch)
 }
 
-async function throughRedis() {
-  const { createClient } = await import('redis')
-  const client = createClient({ url: process.env.REDIS_URL })
-  return roomOf(await createRedisBus({ client, key: 'bench:busy-room' }))
+function openSqlite() {
+  return createSqliteBus({ file: temporaryDatabase(), key: 'room' })
 }
 
-async function throughPostgres(serve) {
+async function openRedis() {
+  const { createClient } = await import('redis')
+  return createRedisBus({ client: createClient({ url: process.env.REDIS_URL }), key: 'bench:busy-room' })
+}
+
+async function openPostgres() {
   const { Pool } = await import('pg')
   const { url } = await startPrivatePostgres()
   // The connections stay warm while the other contenders are sampled.
   const pool = new Pool({ connectionString: url, idleTimeoutMillis: 0 })
-  return serve(await createPostgresBus({ pool, key: 'room' }))
+  return createPostgresBus({ pool, key: 'room' })
 }
 
 async function withWs({ server }) {

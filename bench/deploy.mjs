@@ -53,7 +53,7 @@ const resumes = Object.entries(BACKENDS).flatMap(([backend, { bareName }]) =>
   SCENES.map(({ users, roundTripMs }) => ({
     section: backend,
     // A process is fresh only once.
-    sampling: { rounds: users > 1000 ? 1 : 3, warmups: 0, samples: 1 },
+    sampling: { rounds: 5, warmups: 0, samples: 1 },
     options: { backend, users, roundTripMs },
     prepare,
     rows: [
@@ -70,7 +70,7 @@ const resumes = Object.entries(BACKENDS).flatMap(([backend, { bareName }]) =>
 const starts = Object.entries(BACKENDS).flatMap(([backend, { bareLoadName }]) =>
   STATE_SCENES.map(({ rooms, stateBytes, roundTripMs }) => ({
     section: backend,
-    sampling: { rounds: rooms > 2000 ? 1 : 3, warmups: 0, samples: 1 },
+    sampling: { rounds: 5, warmups: 0, samples: 1 },
     options: { backend, rooms, stateBytes, roundTripMs },
     prepare: prepareStates,
     rows: [

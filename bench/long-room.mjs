@@ -2,7 +2,7 @@
  * Two saturated rooms for minutes. With `user`, each stream is handed over within a minute, so the clients reconnect in waves.
  *
  * They run side by side, each in a process of its own. In turn, a machine's speed would vary by more than they differ, and the
- * handovers of the idle room would disturb the other.
+ * handovers of the idle room would disturb the other. The clients of both subscribe in random order.
  */
 
 import { once } from 'node:events'
@@ -14,19 +14,18 @@ import { forkCompanion } from './harness/tools.mjs'
 
 const CLIENTS = 5000
 /** After each step, the load checks that every client has every event once. */
-const STEPS = 18
+const STEPS = 6
 const STEP_SECONDS = 10
 
 const rooms = { name: 'Two rooms' }
 
 export default {
   section: 'Busy room',
-  sampling: { rounds: 1, warmups: 0, samples: 1 },
-  timeoutMs: 300_000,
+  sampling: { rounds: 1, warmups: 0, samples: 5 },
   prepare,
   rows: [
     {
-      title: 'Two rooms of 5,000 clients at once, for three minutes: without `user`',
+      title: 'Two rooms of 5,000 clients at once, a minute per sample: without `user`',
       unit: 'events/s',
       pick: ([plain]) => plain.perSecond,
     },
@@ -38,7 +37,7 @@ export default {
     },
     {
       title: '… and how often its clients resumed',
-      unit: 'times',
+      unit: 'times a minute',
       pick: ([, withUsers]) => withUsers.reconnects,
     },
   ].map((row) => ({ ...row, subject: rooms })),

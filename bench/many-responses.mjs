@@ -37,7 +37,7 @@ const requests = { unit: 'per token', pick: ({ requests }) => requests }
 export default [20, TYPICAL, 1000].map((responses) => ({
   section: 'Many responses',
   // A sample warms up while its load rises, and peak memory needs a fresh process.
-  sampling: { rounds: responses === TYPICAL ? 3 : 1, warmups: 0, samples: 1 },
+  sampling: { rounds: 5, warmups: 0, samples: 1 },
   options: { responses, measuredMs: responses === TYPICAL ? 5000 : 2000 },
   prepare,
   rows: rowsFor(responses),

@@ -9,7 +9,7 @@ import { quantileOf } from './harness/statistics.mjs'
 
 const ROOMS = 2000
 const RESPONSES = 100
-const SHARED = { section: 'PostgreSQL', sampling: { rounds: 1, warmups: 1, samples: 3 } }
+const SHARED = { section: 'PostgreSQL', sampling: { rounds: 1, warmups: 1, samples: 5 } }
 
 const rooms = { name: 'rooms' }
 const responses = { name: 'responses' }

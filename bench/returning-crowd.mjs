@@ -33,7 +33,7 @@ const BACKENDS = {
 export default Object.keys(BACKENDS).map((backend) => ({
   section: backend,
   // A process is new only once.
-  sampling: { rounds: 2, warmups: 0, samples: 1 },
+  sampling: { rounds: 5, warmups: 0, samples: 1 },
   execArgv: ['--expose-gc'],
   options: { backend },
   prepare,

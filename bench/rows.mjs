@@ -30,7 +30,7 @@ export default TARGETS.map(({ title, open }) => {
   const spread = { name: 'Spreading the state', sizes: SIZES.slice(0, 1), spreads: true }
   return {
     section: 'Live state',
-    sampling: { rounds: 1, warmups: 1, samples: 3 },
+    sampling: { rounds: 1, warmups: 1, samples: 5 },
     execArgv: ['--expose-gc'],
     prepare: (contender) => prepare(open, contender),
     rows: SIZES.map((size, index) => ({

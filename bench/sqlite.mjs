@@ -29,6 +29,18 @@ export default [
   publishing('An awaited `publish`, CPU', { burst: 1, count: 10_000 }),
   publishing('Bursts of 16, CPU per event', { burst: 16, count: 32_000 }),
   publishing('Bursts of 1,000, CPU per event', { burst: 1000, count: 50_000 }),
+  {
+    sampling: { rounds: 2, warmups: 2, samples: 7 },
+    prepare: prepareOwnWrites,
+    rows: [
+      {
+        title: 'An insert of your own and an awaited `publish` on that connection, CPU',
+        unit: 'µs',
+        subject: onDatabase,
+        baselines: [releaseOnDatabase],
+      },
+    ],
+  },
   opening('Opening 8,000 events, CPU'),
   opening('… 200,000 events', { ringSize: 200_000 }),
   opening('… 8,000 events of 10 KB', { input: { ...INPUT, data: 'text '.repeat(2000) } }),
@@ -95,6 +107,21 @@ async function openPublisher(file, { load, sharesDatabase }, input = () => INPUT
     for (let left = count; left > 1; left--) opened.publish(input())
     return opened.publish(input())
   }
+}
+
+/** After each write of the app, the bus has to check that its own tables are unchanged. */
+async function prepareOwnWrites({ load }) {
+  const count = 3000
+  const database = new Database(temporaryDatabase()).exec('create table messages (text)')
+  const insert = database.prepare('insert into messages values (?)')
+  const opened = (await load())({ database, key: 'bus' })
+  async function run() {
+    for (let left = count; left > 0; left--) {
+      insert.run('hello')
+      await opened.publish(INPUT)
+    }
+  }
+  return { sample: async () => (await cpuTimeOf(run)) / count }
 }
 
 function opening(title, { ringSize = 8000, input = INPUT } = {}) {

@@ -116,7 +116,7 @@ function backlog(backend, baselines, delayMs = 0) {
   return {
     section: 'Stored handlers',
     // One round, because every contender needs a new server. `prepare` warms up.
-    sampling: { rounds: 1, warmups: 0, samples: 3 },
+    sampling: { rounds: 1, warmups: 0, samples: 5 },
     options: { backend, delayMs },
     prepare: prepareBacklog,
     rows: backend.meter && delayMs === 0 ? [...rates, ...requests] : rates,
@@ -135,7 +135,7 @@ function starting(backend) {
   return {
     section: 'Stored handlers',
     // No warm-up, since handlers start in a new process.
-    sampling: { rounds: 1, warmups: 0, samples: 3 },
+    sampling: { rounds: 1, warmups: 0, samples: 5 },
     options: { backend },
     prepare: prepareStarts,
     rows: [...rowsOf(inRooms, 'in as many rooms'), ...rowsOf(onOneLog, 'on that log')],

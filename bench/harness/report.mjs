@@ -1,7 +1,7 @@
 /** Formats results as Markdown. */
 import { availableParallelism, cpus, totalmem } from 'node:os'
 import { RESPONSE_SECONDS, ROUND_TRIP_MS } from './response-load.mjs'
-import { STEP_SECONDS, USERS } from './room-load.mjs'
+import { MANY_USERS, STEP_SECONDS, USERS } from './room-load.mjs'
 import { TOKENS_PER_SECOND } from './token-model.mjs'
 
 /** Any other section follows these. */
@@ -51,12 +51,13 @@ const RATIOS = `Parentheses give our result divided by the other. Lower is bette
 Brackets give the range of the middle half of the samples, where that exceeds ${NOISE_PERCENT}% of the median.
 A note after a name, such as "cannot replay", marks a comparison that is not like for like, because that contender does less work.`
 
-const BUSY_ROOM = `In a busy room, ${USERS} users each POST one 200-byte event at a time to one server process, and every client reads every event.
-Throughput counts the events that reach all clients when the users never pause. Latency counts from when an event was due.
+const BUSY_ROOM = `In a busy room, users each POST one 200-byte event at a time to one server process, and every client reads every event.
+Throughput counts the events that reach all clients when ${USERS} users never pause. Since a user waits for each commit, backends are compared at an offered rate instead.
+Up to ${MANY_USERS} users share that rate, and latency counts from when an event was due.
 Unless a row says otherwise, each load lasts ${STEP_SECONDS} s; above a server's throughput, latency would keep growing. The load generator shares the machine.`
 
 const MANY_RESPONSES = `Each model response has one reader, and sends ${TOKENS_PER_SECOND} tokens a second for ${RESPONSE_SECONDS} s. Responses start at a steady rate on open connections, and are measured
-once as many end as start. A proxy adds ${ROUND_TRIP_MS} ms to each round trip to Redis or PostgreSQL. The figures for 100 responses are medians of three samples, and the others are from one.
+once as many end as start. A proxy adds ${ROUND_TRIP_MS} ms to each round trip to Redis or PostgreSQL. Each figure is the median of five samples.
 The time to the first byte runs from the request to the response headers, and includes creating the log. resumable-stream stores no tokens, and an app need not await it as we do here.
 A first byte that takes seconds means that the machine cannot sustain that load.`
 

@@ -10,6 +10,8 @@ import { quantileOf } from './statistics.mjs'
 import { fail, forkCompanion } from './tools.mjs'
 
 export const USERS = 50
+/** Enough to keep up an offered rate although each user waits for a database's commit. */
+export const MANY_USERS = 200
 export const STEP_SECONDS = 2
 /** As a rate: every user publishes again as soon as the server has responded. */
 export const UNPACED = 'unpaced'
@@ -56,8 +58,10 @@ const handshakesFor = (room) => ({
 
 /**
  * Connects the clients in another process. The returned function offers load, and resolves once every client has every event.
- * Clients and events are spread evenly over the rooms. With `resumes`, an SSE client whose response ends returns at once with its cursor.
- * @param {{ port: number, clients: number, protocol?: string, rooms?: number, bytes?: number, resumes?: boolean }} options
+ * Clients and events are spread evenly over the rooms. With `resumes`, SSE clients subscribe in random order, and one whose response
+ * ends returns at once with its cursor. `pacedUsers` share an offered rate.
+ * @param {{ port: number, clients: number, protocol?: string, rooms?: number, bytes?: number, resumes?: boolean,
+ *   pacedUsers?: number }} options
  * @returns {Promise<(step: { rate: number | typeof UNPACED, seconds: number }) =>
  *   Promise<{ events: number, perSecond: number, p99Ms: number, unrelatedMs: number, reconnects: number }>>}
  */
@@ -71,9 +75,18 @@ export async function startLoad(options) {
   }
 }
 
-export async function runLoad({ port, clients, protocol = 'sse', rooms = 1, bytes = 200, resumes = false }) {
+export async function runLoad({
+  port,
+  clients,
+  protocol = 'sse',
+  rooms = 1,
+  bytes = 200,
+  resumes = false,
+  pacedUsers = USERS,
+}) {
   const padding = ''.padEnd(bytes - OVERHEAD, FILLER)
   const readers = []
+  const opened = []
   while (readers.length < clients) {
     const length = Math.min(GROUP, clients - readers.length)
     const group = Array.from({ length }, (_, index) =>
@@ -81,11 +94,15 @@ export async function runLoad({ port, clients, protocol = 'sse', rooms = 1, byte
     )
     for (const [index, reader] of group.entries()) reader.room = (readers.length + index) % rooms
     const open = (reader) =>
-      resumes ? follow(port, reader) : subscribe(port, handshakesFor(reader.room)[protocol], reader)
-    await Promise.all(group.map(open))
+      resumes ? openFollower(port, reader) : subscribe(port, handshakesFor(reader.room)[protocol], reader)
+    opened.push(...(await Promise.all(group.map(open))))
     readers.push(...group)
   }
-  const [bystander, ...users] = await Promise.all(Array.from({ length: USERS + 1 }, () => openUser(port)))
+  // Writing to sockets in the order of their creation is cheaper, and handovers would take that advantage from only some rooms.
+  if (resumes) for (const follow of shuffled(opened)) await follow()
+  const [bystander, ...users] = await Promise.all(
+    Array.from({ length: pacedUsers + 1 }, () => openUser(port)),
+  )
   process.on('message', async (step) =>
     process.send(await runStep({ ...step, readers, users, bystander, rooms, padding })),
   )
@@ -122,7 +139,7 @@ async function runStep({ rate, seconds, readers, users, bystander, rooms, paddin
     } while (performance.now() < end)
   }
 
-  await Promise.all([browse(), ...users.map(publish)])
+  await Promise.all([browse(), ...(rate === UNPACED ? users.slice(0, USERS) : users).map(publish)])
   const events = dueTimes.length
   const missing = ({ count, room }) => Math.ceil((events - room) / rooms) - count
   while (readers.some((reader) => missing(reader) > 0)) await sleep(2)
@@ -176,8 +193,18 @@ async function subscribe(port, handshake, reader) {
   receive = (bytes) => reader.read(bytes)
 }
 
-/** Like a browser, it repeats its request on the same connection. Resolves with the first bytes of the first response. */
-function follow(port, reader) {
+function shuffled(items) {
+  return items
+    .map((item) => ({ item, rank: Math.random() }))
+    .sort((a, b) => a.rank - b.rank)
+    .map(({ item }) => item)
+}
+
+/**
+ * Connects, and returns a function that subscribes and resolves with the first bytes of the response. Like a browser, the client
+ * repeats its request on the same connection.
+ */
+async function openFollower(port, reader) {
   const { promise, resolve } = Promise.withResolvers()
   const path = pathOf(reader.room)
   let tail = ''
@@ -191,8 +218,11 @@ function follow(port, reader) {
     socket.write(get(path, [...SSE, `Last-Event-ID: ${cursor}`]))
   }
   const socket = failOnLoss(connect({ host: HOST, port, onread: { buffer: READ_BUFFER, callback } }))
-  socket.write(get(path, SSE))
-  return promise
+  await once(socket, 'connect')
+  return () => {
+    socket.write(get(path, SSE))
+    return promise
+  }
 }
 
 function failOnLoss(socket) {
