@@ -65,11 +65,16 @@ const STORED_HANDLERS = `One process works off a backlog of 12,000 events or job
 They do more: they record each job's result, and share jobs among processes. By default, each pg-boss worker takes one job every 2 s, and \`burstWhenBatchFull\` removes that pause.
 Its batches use that option too. BullMQ takes one job at a time, since only the commercial BullMQ Pro has batches. Concurrent requests can share a round trip.`
 
-const CAPTIONS = { 'Busy room': BUSY_ROOM, 'Many responses': MANY_RESPONSES }
+const CAPTIONS = {
+  'Busy room':
+    'Every client reads every event. See [the load and all figures](../../bench/results.md#busy-room).',
+  'Many responses':
+    'Each response has one reader. See [the load and all figures](../../bench/results.md#many-responses).',
+}
 
 /** What a reader of a section's table must know to compare its figures. */
 const SECTION_NOTES = {
-  ...CAPTIONS,
+  'Busy room': BUSY_ROOM,
   'Many responses': `${MANY_RESPONSES}\nA page load is one call of \`replay\` in an idle process, without HTTP. For resumable-stream, it includes reading the chat's stream ID from Redis.`,
   'Event bus':
     'Of the other libraries, only RxJS keeps a history, in a `ReplaySubject`. The rest cannot replay, so they do less work.',
