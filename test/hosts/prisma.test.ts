@@ -9,7 +9,6 @@ import type { OrmTransaction, PostgresBus } from '../../src/backends/postgres/in
 import { compile, textOf } from '../package/support/compile.ts'
 import { link, usePackedProject } from '../package/support/project.ts'
 import { Follower } from '../support/log/shared-bus.ts'
-import { printedCode } from '../support/manual/printed.ts'
 import { describeWithDatabases, heard, node, sql } from '../support/postgres/bus.ts'
 import { itPublishesWith, MESSAGES_TABLE } from '../support/postgres/orm.ts'
 import { describeHost, userEnvironment } from './support.ts'
@@ -28,7 +27,15 @@ const FILES = {
       text String
       @@map("messages")
     }`,
-  'say.ts': printedCode('backends/postgres.md', 'say-with-prisma.ts'),
+  'say.ts': `
+    import type { PostgresBus } from 'resumable-bus/postgres'
+    import type { PrismaClient } from './generated/prisma/client.ts'
+
+    export const say = (prisma: PrismaClient, bus: PostgresBus, text: string) =>
+      prisma.$transaction(async (tx) => {
+        const message = await tx.message.create({ data: { text } })
+        await bus.publishIn(tx, { type: 'said', data: message })
+      })`,
   'app.ts': `
     import { PrismaPg } from '@prisma/adapter-pg'
     import type { PostgresBus } from 'resumable-bus/postgres'

@@ -1,17 +1,21 @@
 import type { RequestListener } from 'node:http'
 import * as library from '@microsoft/fetch-event-source'
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { connectBus } from '../../src/client/index.ts'
 import { EventBus, type Frame } from '../../src/index.ts'
 import { serveSse } from '../../src/server/node/index.ts'
 import { serve } from '../support/http/server.ts'
-import { importPrinted } from '../support/manual/printed.ts'
 import { until } from '../support/until.ts'
 
 type Read = (url: string, onFrame: (frame: Frame) => void) => { done: Promise<void>; close?(): void }
 
-const { readEvents } = importPrinted<{ readEvents: Read }>('reference/client.md', 'read-events.ts', {
-  '@microsoft/fetch-event-source': library,
-})
+const readEvents: Read = (url, onFrame) => {
+  const stream = connectBus(url, { maxRetryMs: 1 })
+  async function read() {
+    for await (const frame of stream) onFrame(frame)
+  }
+  return { done: read(), close: () => stream.close() }
+}
 
 const readWithDefaults: Read = (url, onFrame) => ({
   done: library.fetchEventSource(url, { onmessage: ({ data }) => data && onFrame(JSON.parse(data)) }),
@@ -50,7 +54,7 @@ async function start(read: Read, bus: EventBus, first: RequestListener, path = '
 }
 
 describe.each([
-  { name: 'the recipe gets the next event', read: readEvents, expected: [1, 2] },
+  { name: 'connectBus gets the next event', read: readEvents, expected: [1, 2] },
   { name: 'the library alone silently misses the next event', read: readWithDefaults, expected: [1] },
 ])('$name', ({ read, expected }) => {
   test('after a shutdown', async () => {
@@ -79,56 +83,11 @@ describe.each([
     const { done, ids, server } = await start(read, bus, (_, res) => {
       bus.publish({ type: 'tick' })
       res.writeHead(200, { 'content-type': 'text/event-stream' })
-      res.write(`id: ${bus.epoch}:1\ndata: {"id":1}\n\nid: ${bus.epoch}:2\ndata: {"i`)
+      res.write(`id: ${bus.epoch}:1\ndata: {"id":1,"v":1,"type":"tick"}\n\nid: ${bus.epoch}:2\ndata: {"i`)
     })
     await until(() => ids.length > 0)
     server.exchanges[0]?.res.destroy()
     await done
     expect(ids).toEqual([...expected, 3])
-  })
-})
-
-describe('the recipe', () => {
-  const startWith = (status: number) =>
-    start(readEvents, busWithOneEvent(), (_, res) => res.writeHead(status).end())
-
-  test.each([408, 425, 429, 502])('retries a %i', async (status) => {
-    const { done, ids } = await startWith(status)
-    await done
-    expect(ids).toEqual([1, 2])
-  })
-
-  test.each([200, 401, 403, 404])('reports a %i that has no event stream', async (status) => {
-    const { done } = await startWith(status)
-    await expect(done).rejects.toMatchObject({ status })
-  })
-
-  test('stops if the bus ended before the first request', async () => {
-    const bus = busWithOneEvent()
-    bus.end()
-    const { done, ids } = await start(readEvents, bus, (req, res) => serveSse(bus, req, res), '/')
-    await done
-    expect(ids).toEqual([])
-  })
-
-  test.each([
-    { type: 'stream_ended', data: {} },
-    { type: 'stream_error', data: { code: 'gone' } },
-    { type: 'stream_error', data: { code: 'session_taken_over' } },
-  ])('does not reconnect after %j', async (frame) => {
-    const { done, ids } = await start(readEvents, busWithOneEvent(), (_, res) =>
-      res.writeHead(200, { 'content-type': 'text/event-stream' }).end(`data: ${JSON.stringify(frame)}\n\n`),
-    )
-    await done
-    expect(ids).toEqual([])
-  })
-
-  test('disconnects when it is closed', async () => {
-    const bus = busWithOneEvent()
-    const { done, close, ids } = await start(readEvents, bus, (req, res) => serveSse(bus, req, res))
-    await until(() => ids.length > 0)
-    close?.()
-    await done
-    await until(() => bus.subscriberCount === 0)
   })
 })

@@ -15,10 +15,6 @@ const { reduce, projectMessages, eraseUser } = importPrinted<{
   eraseUser(room: root.BusLike, userId: string): Promise<void>
 }>('production/erasure.md', 'erase.ts', { 'resumable-bus': root, 'resumable-bus/state': state })
 
-const { olderMessages } = importPrinted<{
-  olderMessages(room: root.BusLike, request: Request): Promise<Response>
-}>('guides/history.md', 'messages-route.ts', { 'resumable-bus': root })
-
 const { startOver } = importPrinted<{
   startOver(bus: root.BusLike, initial: Message[]): () => Promise<state.Snapshot<Message[]>>
 }>('guides/snapshots.md', 'start-over.ts')
@@ -146,20 +142,18 @@ export function historyRecipes(create: () => Storage | Promise<Storage>): void {
     expect(messages.value).toEqual([bob])
   })
 
-  test('the paging route walks back to the first retained message', async () => {
+  test('paging walks back to the first retained message', async () => {
     const room = await (await create()).open()
     await Promise.all(Array.from({ length: 240 }, (_, n) => room.publish({ type: n % 2 ? 'typed' : 'said' })))
     await room.trim?.(20)
-    const get = (query: string) => olderMessages(room, new Request(`http://localhost/messages?${query}`))
-    const pages = [(await (await get('')).json()) as root.HistoryPage]
-    while (pages[0]?.hasMore) {
-      const response = await get(`before=${pages[0].events[0]?.id}&epoch=${pages[0].epoch}`)
-      pages.unshift((await response.json()) as root.HistoryPage)
-    }
+    const get = (from?: root.HistoryOptions) =>
+      root.readHistory(room, { ...from, limit: 50, filter: ({ type }) => type === 'said' })
+    const pages = [await get()]
+    while (pages[0]?.hasMore)
+      pages.unshift(await get({ before: pages[0].events[0]?.id, epoch: pages[0].epoch }))
     expect(pages.map(({ truncated }) => truncated)).toEqual([true, false, false])
     expect(pages.flatMap(({ events }) => events.map(({ id }) => id))).toEqual(
       Array.from({ length: 110 }, (_, n) => 21 + 2 * n),
     )
-    expect((await get('before=abc')).status).toBe(400)
   })
 }

@@ -18,10 +18,10 @@ function sqliteRooms() {
   return new root.BusRegistry({ create: (key) => file.open({}, key) })
 }
 
-test('a room with a source stores each event once, and keeps one listener', async () => {
+test('a room with a source stores each event once, although the room is closed in between', async () => {
   const file = TestFile.forTest()
   const recipe = evaluate<{ prices: events.EventEmitter; tickers: root.BusRegistry }>(
-    printedWith('guides/rooms.md', 'onPrice'),
+    printedWith('guides/rooms.md', 'tickers'),
     {
       'node:events': events,
       'resumable-bus': root,
@@ -30,10 +30,9 @@ test('a room with a source stores each event once, and keeps one listener', asyn
   )
   using tickers = recipe.tickers
   for (const price of [1, 2, 3]) {
-    tickers.get('A')
-    recipe.prices.emit('price:A', price)
+    recipe.prices.emit('price', 'A', price)
     await idle()
-    expect([tickers.size, recipe.prices.listenerCount('price:A')]).toEqual([0, 1])
+    expect(tickers.size).toBe(0)
   }
   expect([await dataOf(tickers.get('A')), printed]).toEqual([[1, 2, 3], []])
 })

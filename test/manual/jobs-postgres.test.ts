@@ -68,12 +68,6 @@ describeWithDatabases('a job on PostgreSQL', (databases) => {
   test('is reported as silent only once its producer has died', async () => {
     const url = await databases.create()
     const [producer, server] = [(await node(url)).bus, (await node(url)).bus]
-    const source = /^async function withHeartbeats\(.*?^}/ms.exec(printedCode(PAGE, 'persistent-jobs.ts'))
-    const { withHeartbeats } = evaluate<{
-      withHeartbeats(name: string, job: () => Promise<unknown>): Promise<void>
-    }>(`import { buses } from 'app'\nexport ${source?.[0].replace('10_000', '50')}`, {
-      app: { buses: { get: () => producer } },
-    })
     // The page's clock moves only when the test says so.
     let time = 0
     let timer: { dueAt: number; callback(): void } | undefined
@@ -110,13 +104,14 @@ describeWithDatabases('a job on PostgreSQL', (databases) => {
     const [show, onSilence, onEnd] = [vi.fn(), vi.fn(), vi.fn()]
     onTestFinished(watchJob(site, show, onSilence, onEnd))
 
-    await withHeartbeats('job', async () => {
-      await producer.publish({ type: 'text', data: 'one' })
-      for (let beats = 0; beats < 3; beats++) {
-        await until(() => timer?.dueAt === time + 35_000, 'a heartbeat')
-        advance(30_000)
-      }
-    })
+    const heartbeats = setInterval(() => producer.publishEphemeral({ type: 'heartbeat' }), 50)
+    onTestFinished(() => clearInterval(heartbeats))
+    await producer.publish({ type: 'text', data: 'one' })
+    for (let beats = 0; beats < 3; beats++) {
+      await until(() => timer?.dueAt === time + 35_000, 'a heartbeat')
+      advance(30_000)
+    }
+    clearInterval(heartbeats)
     expect(onSilence).not.toHaveBeenCalled()
     // Handovers come more often than the timeout, and must not restart it. A late heartbeat may.
     await until(

@@ -8,7 +8,7 @@ import { importPrinted } from '../support/manual/printed.ts'
 
 export const { publishOnce } = importPrinted<{
   publishOnce(bus: BusLike, deliveryId: string | null | undefined, data: unknown): Promise<void>
-}>('guides/publishing-once.md', 'webhook.ts')
+}>('guides/publishing-once.md', 'receive.ts')
 
 const { lot, placeBid } = importPrinted<{
   lot: { initial: object; reduce(state: object): object }
