@@ -62,6 +62,7 @@ describeGuidePage('status', (start) => {
       await tab.reload()
       await statusOf(tab).toContain('Your login has ended.')
       await inputOf(tab).toBe('')
+      await tab.getByLabel('Prompt').fill('typed by nobody')
       await app.logIn('ada')
       await tab.reload()
       await inputOf(tab).toBe('say second')

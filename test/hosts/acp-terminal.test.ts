@@ -204,6 +204,17 @@ describeGuidePage('React', (start) => {
     await eventually(() => page.inputValue('input')).toBe('secret')
   })
 
+  test('saves nothing that a visitor types, since the next user would get it', async () => {
+    const app = await start(1)
+    await app.context.clearCookies()
+    const page = await openReactPage(app, null)
+    await page.getByRole('textbox').fill('secret')
+    await app.logIn('bob')
+    await page.reload()
+    await eventually(() => page.getByRole('status').textContent()).toContain('live')
+    expect(await page.inputValue('input')).toBe('')
+  })
+
   test('works without storage', async () => {
     const app = await start(1)
     await app.context.addInitScript(

@@ -72,15 +72,16 @@ export function createChat(cwd: string, sessionId: string | null, url = '/acp') 
   }
 
   function follow(state: AttachedState) {
-    // The tab may have had another user, so saved text appears only once the bridge has named this one.
-    const isNewOwner = state.owner !== undefined && state.owner !== owner
-    if (isNewOwner && owner !== undefined) {
+    // The tab may have had another user, so the storage is used only once the bridge has said who this is.
+    const isUserKnown = state.owner !== undefined || (state.status !== 'loading' && state.status !== 'closed')
+    if (!isUserKnown) return update({ state })
+    if (storageKey && state.owner !== owner) {
       storageKey = undefined // the draft stays saved for its user
       prompts = []
       update({ draft: '' })
     }
-    if (isNewOwner) owner = state.owner
-    if (isNewOwner || state.sessionId) moveTo(state.sessionId ?? '')
+    owner = state.owner
+    if (state.sessionId || !storageKey) moveTo(state.sessionId ?? '')
     update({ state })
   }
 
@@ -129,7 +130,6 @@ export function createChat(cwd: string, sessionId: string | null, url = '/acp') 
   }
 
   function connect() {
-    if (!session) moveTo(sessionId ?? '')
     // Agents store no empty conversation, so there is none to return to.
     if (chat.entries.length > 0) sessionId = chat.state?.sessionId ?? null
     const app = client()

@@ -21,8 +21,9 @@ const problem = add(form, 'output', { name: 'problem' })
 const waiting = new Map<Prompt, HTMLElement>()
 /** These were waiting before a reload, and are back in the input. They may still arrive. */
 let restored: Prompt[] = []
-/** In `storage`. Undefined after a logout. */
+/** In `storage`. Undefined until the bridge has named the user, and after a logout. */
 let key: string | undefined
+let isLoggedOut = false
 let lastState: AttachedState | undefined
 /** A notice has named an error of the conversation since the last prompt was sent. */
 let hasNotice = false
@@ -34,10 +35,7 @@ const joined = (...texts: string[]) => texts.filter(Boolean).join('\n')
 const textOf = (prompts: Prompt[]) => joined(...prompts.map(({ text }) => text))
 const hasArrived = ({ text, copies = Infinity }: Prompt) => countPrompts(text) >= copies
 
-export function offerForm(sessionId: string | undefined, ask: (text: string) => Promise<unknown>) {
-  moveTo(keyOf(undefined, sessionId))
-  refreshPrompts()
-
+export function offerForm(ask: (text: string) => Promise<unknown>) {
   form.onsubmit = async (event) => {
     event.preventDefault()
     // The bridge may still have a restored prompt, waiting for the running turn.
@@ -55,7 +53,7 @@ export function offerForm(sessionId: string | undefined, ask: (text: string) => 
     try {
       await ask(prompt.text)
     } catch (error) {
-      if (!key) return
+      if (isLoggedOut) return
       const { message } = error as Error
       if (!hasNotice && message !== lastState?.turn.error?.message) problem.value = message
       input.value = joined(prompt.text, input.value) // with what the user has typed since
@@ -80,9 +78,10 @@ input.onkeydown = (event) => {
 }
 
 export function followState(state: AttachedState) {
-  const { owner, sessionId, error } = state
-  // The tab may have had another user, so saved text appears only once the bridge has named this one.
-  if (key && (sessionId || owner !== lastState?.owner)) moveTo(keyOf(owner, sessionId))
+  const { owner, sessionId, status, error } = state
+  // The tab may have had another user, so the storage is used only once the bridge has said who this is.
+  const isUserKnown = owner !== undefined || (status !== 'loading' && status !== 'closed')
+  if (isUserKnown && !isLoggedOut && (sessionId || !key)) moveTo(keyOf(owner, sessionId))
   lastState = state
   hasNotice ||= error !== undefined
   refreshPrompts()
@@ -143,6 +142,7 @@ function save() {
 
 export function clearForm() {
   key = undefined
+  isLoggedOut = true
   restored = []
   input.value = problem.value = ''
   for (const prompt of waiting.keys()) stopWaiting(prompt)
