@@ -146,6 +146,25 @@ test('a join between Stop and its save keeps the partial answer', async () => {
   expect(page.text()).toBe('')
 })
 
+test("after Stop, a join shows another tab's new answer in place of the stopped one", async () => {
+  const { open, hold, saved, release } = start()
+  const [page, other] = [open(), open()]
+  await page.join()
+  hold()
+  void page.chat.sendMessage({ text: 'Q1' })
+  await page.shows('Q1 A1')
+  await page.transport.stop()
+  await until(() => textOf(saved()) === 'Q1 A1')
+  await other.join()
+  void other.chat.sendMessage({ text: 'Q9', messageId: saved()[0]?.id as string })
+  await other.shows('Q9 A9')
+  const joined = page.join()
+  await until(() => page.text().endsWith('A9'))
+  expect(page.text()).toBe('Q9 A9')
+  release()
+  await joined
+})
+
 test('a join that replaces another clears the error which that one found outdated', async () => {
   const { open, fetch } = start()
   let searches = 0

@@ -34,6 +34,8 @@ export class Join<Message extends UIMessage> {
   #isPastFirstLoad = false
   #shown: Message[] = []
   #hasNews = false
+  /** Saved messages that the page does not show, because they lack the response that it has stopped. */
+  #withheld: Message[] | undefined
 
   constructor(chat: JoinableChat<Message>, sources: JoinSources<Message>) {
     this.#chat = chat
@@ -92,16 +94,17 @@ export class Join<Message extends UIMessage> {
   }
 
   /** Without `saved`, the page keeps its own messages. */
-  #show(saved: Message[] | undefined): void {
+  #show(saved: Message[] | undefined, keepsStopped = this.#sources.hasStopped): void {
     if (this.#isCanceled) return
-    const { failedId, hasStopped } = this.#sources
+    const { failedId } = this.#sources
     this.#shown = setMessages(this.#chat, (own) => {
       const last = own.at(-1)
       const hasFailed = last !== undefined && last.id === failedId
       // The page has the only copy of this question, and shows why it failed.
       if (hasFailed && last.role === 'user' && !saved?.some(({ id }) => id === failedId)) this.cancel()
       if (!saved || this.#isCanceled) return own
-      if (hasStopped && lacksLastResponse(saved, own)) return own
+      this.#withheld = keepsStopped && lacksLastResponse(saved, own) ? saved : undefined
+      if (this.#withheld) return own
       const latest = withUnsentProgress(saved, last, hasFailed)
       this.#hasNews ||= hasMovedOn(latest, own)
       return latest
@@ -120,6 +123,8 @@ export class Join<Message extends UIMessage> {
       if (this.#hasNews || this.#sources.isErrorOutdated) this.#chat.clearError()
       return
     }
+    // The run takes the place of the stopped response.
+    if (found && this.#withheld) this.#show(this.#withheld, false)
     this.#run = search.then((result) => result?.chunks ?? null)
     this.#isPastFirstLoad = true
     // `resumeStream` would replace the message that the run continues.
