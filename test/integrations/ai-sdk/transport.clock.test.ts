@@ -141,9 +141,9 @@ test('a join between Stop and its save keeps the partial answer', async () => {
   await page.transport.stop()
   await page.join()
   expect(page.text()).toBe('Q1 A1')
-  lagging = []
+  lagging = [{ ...(lagging[0] as ai.UIMessage), parts: [{ type: 'text', text: 'edited' }] }]
   await page.join()
-  expect(page.text()).toBe('')
+  expect(page.text()).toBe('edited')
 })
 
 test("after Stop, a join shows another tab's new answer in place of the stopped one", async () => {

@@ -29,7 +29,13 @@ export function withUnsentProgress<Message extends UIMessage>(
 /** Whether the saved chat ends at the question that the page's last response answers. */
 export function lacksLastResponse(saved: UIMessage[], own: UIMessage[]): boolean {
   const [question, response] = own.slice(-2)
-  return response?.role === 'assistant' && question?.id === lastShownOf(saved)?.id
+  const last = lastShownOf(saved)
+  // An edited question keeps its ID.
+  return (
+    response?.role === 'assistant' &&
+    question?.id === last?.id &&
+    ai.isDeepEqualData(question?.parts, last?.parts)
+  )
 }
 
 /** Ignores what a store does to messages. A saved chat that lacks the page's last response has not moved on. */
