@@ -81,7 +81,8 @@ export function createChat(cwd: string, sessionId: string | null, url = '/acp') 
       update({ draft: '' })
     }
     owner = state.owner
-    if (state.sessionId || !storageKey) moveTo(state.sessionId ?? '')
+    if (!storageKey) moveTo(sessionId ?? '')
+    if (state.sessionId) moveTo(state.sessionId)
     update({ state })
   }
 

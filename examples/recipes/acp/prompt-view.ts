@@ -23,6 +23,7 @@ const waiting = new Map<Prompt, HTMLElement>()
 let restored: Prompt[] = []
 /** In `storage`. Undefined until the bridge has named the user, and after a logout. */
 let key: string | undefined
+let firstSessionId: string | undefined
 let isLoggedOut = false
 let lastState: AttachedState | undefined
 /** A notice has named an error of the conversation since the last prompt was sent. */
@@ -35,7 +36,8 @@ const joined = (...texts: string[]) => texts.filter(Boolean).join('\n')
 const textOf = (prompts: Prompt[]) => joined(...prompts.map(({ text }) => text))
 const hasArrived = ({ text, copies = Infinity }: Prompt) => countPrompts(text) >= copies
 
-export function offerForm(ask: (text: string) => Promise<unknown>) {
+export function offerForm(sessionId: string | undefined, ask: (text: string) => Promise<unknown>) {
+  firstSessionId = sessionId
   form.onsubmit = async (event) => {
     event.preventDefault()
     // The bridge may still have a restored prompt, waiting for the running turn.
@@ -81,7 +83,8 @@ export function followState(state: AttachedState) {
   const { owner, sessionId, status, error } = state
   // The tab may have had another user, so the storage is used only once the bridge has said who this is.
   const isUserKnown = owner !== undefined || (status !== 'loading' && status !== 'closed')
-  if (isUserKnown && !isLoggedOut && (sessionId || !key)) moveTo(keyOf(owner, sessionId))
+  if (isUserKnown && !isLoggedOut && !key) moveTo(keyOf(owner, firstSessionId))
+  if (key && sessionId) moveTo(keyOf(owner, sessionId))
   lastState = state
   hasNotice ||= error !== undefined
   refreshPrompts()
