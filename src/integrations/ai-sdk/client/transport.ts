@@ -20,7 +20,7 @@ import { idOf, type JoinableChat, setMessages } from './page-chat.ts'
 export interface ResumableChatTransportOptions<Message extends UIMessage = UIMessage> {
   /**
    * The ID of the user for whom the page was loaded, or `undefined` without a login. Tabs share cookies, so `beginTurn`
-   * compares it with the session's user.
+   * responds with 401 if this ID is not the session's user. With `undefined`, there is no such check.
    */
   user: string | number | undefined
   /** Fetches a chat's saved messages, for `join`. The signal aborts when they are no longer needed. */
