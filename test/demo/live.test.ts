@@ -273,6 +273,12 @@ describeInBrowser('the live page', () => {
     await page.press('burst')
     await page.native.waitForMark('slow_client_warning')
     expect(await page.page.textContent('#history')).toMatch(/^History in memory/)
+    // The rest of the burst pushes earlier frames out of the list, so a reconnect adds one that stays.
+    for (const panel of page.panels) await panel.waitForTally(1000)
+    await page.press('cut')
+    await page.native.waitForMark('replay_complete', 2)
+    await page.native.find('.rows > li:last-child[data-mark="replay_complete"]').waitFor()
+    await page.store.waitForState('live')
     for (const details of await page.page.locator('.rows summary').all()) await details.click()
     await expectReadable(page.page, 'warned, with frames expanded')
   })
