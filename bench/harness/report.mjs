@@ -57,7 +57,7 @@ Up to ${MANY_USERS} users share that rate, and latency counts from when an event
 Unless a row says otherwise, each load lasts ${STEP_SECONDS} s; above a server's throughput, latency would keep growing. The load generator shares the machine.`
 
 const MANY_RESPONSES = `Each model response has one reader, and sends ${TOKENS_PER_SECOND} tokens a second for ${RESPONSE_SECONDS} s. Responses start at a steady rate on open connections, and are measured
-once as many end as start. A proxy adds ${ROUND_TRIP_MS} ms to each round trip to Redis or PostgreSQL. Each figure is the median of five samples.
+once as many end as start. A proxy adds ${ROUND_TRIP_MS} ms to each round trip to Redis or PostgreSQL.
 The time to the first byte runs from the request to the response headers, and includes creating the log. resumable-stream stores no tokens, and an app need not await it as we do here.
 A first byte that takes seconds means that the machine cannot sustain that load.`
 
